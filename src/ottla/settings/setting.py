@@ -14,11 +14,11 @@ if TYPE_CHECKING:
     from typing_extensions import TypeVar
 
     # With a default, an annotation can leave out the type of the value.
-    T = TypeVar("T", covariant=True, default=Any)
+    T_co = TypeVar("T_co", covariant=True, default=Any)
 else:
     from typing import TypeVar
 
-    T = TypeVar("T", covariant=True)
+    T_co = TypeVar("T_co", covariant=True)
 
 
 class Type(Enum):
@@ -73,11 +73,11 @@ class _Options(_Details, total=False):
     choices: tuple[str, ...]
 
 
-class Setting(Struct, Generic[T], frozen=True):
-    """A setting, and the key for its value of type ``T``. That follows from ``type``, ``default`` and ``required``.
+class Setting(Struct, Generic[T_co], frozen=True):
+    """A setting, and the key for its value, whose static type follows from ``type``, ``default`` and ``required``.
 
-    ``Setting[Mode](...)`` narrows a string with ``choices`` to the ``Literal`` type ``Mode``. A name that ends with ``*``
-    stands for all names with that prefix; see ``family``.
+    ``Setting[Mode](...)`` narrows a string with ``choices`` to the ``Literal`` type ``Mode``. A name that ends with
+    ``*`` stands for all names with that prefix; see ``family``.
     """
 
     name: str
@@ -111,9 +111,9 @@ class Setting(Struct, Generic[T], frozen=True):
             name: str,
             type: _Text,
             documentation: str,
-            default: T,
+            default: T_co,
             *,
-            choices: tuple[T, ...],
+            choices: tuple[T_co, ...],
             **options: Unpack[_Details],
         ) -> None: ...
         @overload
@@ -242,6 +242,8 @@ class Setting(Struct, Generic[T], frozen=True):
             **options: Unpack[_Options],
         ) -> None: ...
 
+        def __init__(self, *arguments: Any, **options: Any) -> None: ...
+
     def __str__(self) -> str:
         return self.name
 
@@ -324,7 +326,7 @@ class Setting(Struct, Generic[T], frozen=True):
 
 
 def family(name: str, documentation: str, *, secret: bool = False) -> Setting[dict[str, Any]]:
-    """Return the setting for a ``name`` such as `producer.*`. Its value maps the rest of each key to its unparsed value."""
+    """Return the setting for a ``name`` such as `producer.*`. Its value maps the rest of each key to its text."""
     kind: Type = Type.PASSWORD if secret else Type.STRING
     setting: Setting = Setting(name, kind, documentation, required=False)
     return setting

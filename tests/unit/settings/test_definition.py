@@ -7,7 +7,7 @@ import pytest
 
 from ottla.settings.definition import Definition
 from ottla.settings.errors import InvalidSettingsError
-from ottla.settings.setting import Setting, Type, group, ignored, rejected
+from ottla.settings.setting import Setting, Type, family, group, ignored, rejected
 from ottla.settings.values import render
 
 
@@ -137,3 +137,17 @@ def test_a_definition_can_be_extended_but_not_with_a_name_that_it_has() -> None:
     assert [setting.group for setting in extended][-2:] == ["", "Extra"]
     with pytest.raises(ValueError, match=r"table\.list is defined twice"):
         Definition(*SETTINGS, Setting("table.list", Type.LIST, ""))
+
+
+def test_a_setting_is_the_key_for_its_value() -> None:
+    definition = Definition(
+        *group("Batches", size := Setting("batch.size", Type.INT, "", 5, aliases=("size",))),
+        linger := Setting("linger.ms", Type.LONG, "", 7),
+        headers := family("header.*", ""),
+    )
+    values = definition.parse({"size": "10", "header.a": "b"})
+    assert (values[size], values[linger], values[headers]) == (10, 7, {"a": "b"})
+    assert values["batch.size"] == 10
+    assert size in values
+    assert linger not in values
+    assert str(values.error(size, "too large")) == "size: too large"

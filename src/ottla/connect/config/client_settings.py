@@ -11,7 +11,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.client._internal import Kind, applicable, client_options, concerns_security, overridden
-from ottla.connect.api.connector_settings import LOGIN_PREFIX
+from ottla.connect.api.connector_settings import LOGIN_FAMILY, LOGIN_PREFIX, OVERRIDES
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.settings.definition import Values
@@ -99,7 +99,7 @@ def override_errors(config: Values, policy: str, directories: AllowedDirectories
     yield from _login_errors(config, policy, directories)
     for kind in KINDS:
         overrides = _overrides(config, kind)
-        for name in config[f"{kind}.override.*"].keys() - overrides.keys():
+        for name in config[OVERRIDES[kind]].keys() - overrides.keys():
             reason = (
                 "sources write in transactions" if f"{kind}.{name}" in _WEAKER_DELIVERY else "it is empty or for Java"
             )
@@ -133,13 +133,13 @@ def _login_errors(config: Values, policy: str, directories: AllowedDirectories) 
 
 
 def _login(config: Values) -> dict[str, str]:
-    return {name: value for name, value in config[f"{LOGIN_PREFIX}*"].items() if value.strip()}
+    return {name: value for name, value in config[LOGIN_FAMILY].items() if value.strip()}
 
 
 def _overrides(config: Values, kind: Kind) -> dict[str, str]:
     return {
         name: value
-        for name, value in config[f"{kind}.override.*"].items()
+        for name, value in config[OVERRIDES[kind]].items()
         if value.strip() and f"{kind}.{name}" not in _WEAKER_DELIVERY and not name.startswith(_INTERCEPTORS)
     }
 

@@ -11,7 +11,14 @@ from typing import Any, Final
 
 from ottla.client._internal import names_user
 from ottla.connect.api.connector import Connector
-from ottla.connect.api.connector_settings import CONVERTER_PREFIXES, LOGIN_PREFIX, OFFSETS_TOPIC
+from ottla.connect.api.connector_settings import (
+    CONNECTOR_CLASS,
+    CONVERTER_PREFIXES,
+    LOGIN_PREFIX,
+    OFFSETS_STORAGE_TOPIC,
+    OFFSETS_TOPIC,
+    OVERRIDES,
+)
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.api.remotes import Remote
 from ottla.connect.config.client_settings import KINDS
@@ -92,12 +99,12 @@ def _login_errors(team: Team, values: Values) -> Iterator[ConfigError]:
 
 
 def _source_errors(team: Team, values: Values) -> Iterator[ConfigError]:
-    if values[OFFSETS_TOPIC].strip() in ("", team.shared.offsets_topic):
+    if values[OFFSETS_STORAGE_TOPIC].strip() in ("", team.shared.offsets_topic):
         yield ConfigError(
             OFFSETS_TOPIC, f"a team's source needs its own topic: set {OFFSETS_TOPIC}={team.name}.offsets"
         )
     for kind in KINDS:
-        for name in filter(values[f"{kind}.override.*"].get, _BROKERS):
+        for name in filter(values[OVERRIDES[kind]].get, _BROKERS):
             yield ConfigError(f"{kind}.override.{name}", "a team's source uses the worker's brokers: remove it")
 
 
@@ -153,7 +160,7 @@ def _is_listed(key: str, text: Mapping[str, str]) -> bool:
 
 
 def _connector_errors(team: Team, connector: Connector, values: Values) -> Iterator[ConfigError]:
-    class_name = values["connector.class"].strip()
+    class_name = values[CONNECTOR_CLASS].strip()
     # A plugin that only has the shape of the protocol does not inherit the method.
     confine = getattr(connector, "confine", None)
     try:

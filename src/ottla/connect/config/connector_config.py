@@ -9,7 +9,19 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.connect.api.connector import SinkConnector, SourceConnector
-from ottla.connect.api.connector_settings import COMMON, OFFSETS_TOPIC, SINK, SOURCE
+from ottla.connect.api.connector_settings import (
+    COMMON,
+    ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
+    NAME,
+    OFFSETS_STORAGE_TOPIC,
+    OFFSETS_TOPIC,
+    OVERRIDES,
+    SINK,
+    SOURCE,
+    TASKS_MAX_SETTING,
+    TOPICS,
+    TOPICS_REGEX,
+)
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.connect.config.client_settings import KINDS, override_errors
@@ -99,7 +111,7 @@ class ConnectorConfig:
 
     @property
     def name(self) -> str:
-        name: str = self.values["name"]
+        name: str = self.values[NAME]
         return name
 
     @cached_property
@@ -154,7 +166,7 @@ class ConnectorConfig:
         yield from override_errors(values, self.restrictions.override_policy, directories)
         if self.connector.kind == "sink":
             yield from self._subscription_errors()
-        elif values[OFFSETS_TOPIC].strip():
+        elif values[OFFSETS_STORAGE_TOPIC].strip():
             yield from self._offsets_topic_errors()
         yield from self.connector.check(values)
         for key, path in self.connector.files(values):
@@ -164,15 +176,15 @@ class ConnectorConfig:
                 yield ConfigError(key, str(error))
 
     def _subscription_errors(self) -> Iterator[ConfigError]:
-        topics, pattern = self.values["topics"], self.values["topics.regex"]
+        topics, pattern = self.values[TOPICS], self.values[TOPICS_REGEX]
         if bool(topics) == bool(pattern):
             yield ConfigError("topics", "set exactly one of topics and topics.regex")
-        dead_letters = self.values["errors.deadletterqueue.topic.name"].strip()
+        dead_letters = self.values[ERRORS_DEADLETTERQUEUE_TOPIC_NAME].strip()
         if dead_letters and (dead_letters in topics or re.fullmatch(pattern, dead_letters)):
             yield ConfigError("errors.deadletterqueue.topic.name", "the sink would consume its own dead letters")
 
     def _offsets_topic_errors(self) -> Iterator[ConfigError]:
-        if len({self.values[f"{kind}.override.*"].get("bootstrap.servers") for kind in KINDS}) > 1:
+        if len({self.values[OVERRIDES[kind]].get("bootstrap.servers") for kind in KINDS}) > 1:
             yield ConfigError(OFFSETS_TOPIC, "its producer, consumer and admin client need the same bootstrap.servers")
 
 
@@ -250,7 +262,7 @@ def task_count(config: Mapping[str, str]) -> int:
     with suppress(Exception):
         plugin = plugin_of(config, stored=True)
         values = definition_of(plugin).validate(config, others=config.keys())
-        return max(1, min(int(values["tasks.max"]), _load(plugin)().task_count(values)))
+        return max(1, min(int(values[TASKS_MAX_SETTING]), _load(plugin)().task_count(values)))
     return 1
 
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterator, Mapping
 from typing import Final
 
-from ottla.connect.api.connector_settings import CONVERTER_PREFIXES, LOGIN_PREFIX
+from ottla.connect.api.connector_settings import CONVERTER_PREFIXES, DEFAULT_CONVERTERS, LOGIN_PREFIX
 from ottla.connect.converters import CONVERTERS
 from ottla.connect.converters.construction import ConverterConfig
 from ottla.formats.registry.config import registry_config
@@ -56,7 +56,7 @@ def with_own_login(registry: Mapping[str, str], config: Mapping[str, str]) -> Ma
 
 def chosen_converter_settings(config: Mapping[str, str]) -> Iterator[Setting]:
     """Yield the settings of the converters that a configuration names, under their full names."""
-    for part in _DEFAULTS:
+    for part in DEFAULT_CONVERTERS:
         if name := config.get(f"{part}.converter"):
             yield from prefixed(f"{part}.converter.", f"{part.title()} converter", *CONVERTERS.settings_of(name))
 
@@ -70,5 +70,5 @@ def converter_configs(config: Mapping[str, str], *, stored: bool = False) -> dic
             is_key=part == "key",
             stored=stored,
         )
-        for part, default in _DEFAULTS.items()
+        for part, default in DEFAULT_CONVERTERS.items()
     }

@@ -46,11 +46,15 @@ def check_team_names(names: tuple[str, ...]) -> None:
 
 
 GRANTS: Final = Definition(
-    Setting("hosts", Type.LIST, "The servers to which its connectors may connect.", (), validator=_check_hosts),
-    Setting("directories", Type.STRING, "The directories in which they may open files.", ""),
-    Setting("config.providers", Type.LIST, "The worker's config providers that they may use.", ()),
-    Setting("plugins", Type.LIST, "The classes that they may use although the worker cannot confine them.", ()),
-    Setting("tasks.max", Type.INT, "The most tasks of all its connectors together.", 16, minimum=0),
+    HOSTS := Setting(
+        "hosts", Type.LIST, "The servers to which its connectors may connect.", (), validator=_check_hosts
+    ),
+    DIRECTORIES := Setting("directories", Type.STRING, "The directories in which they may open files.", ""),
+    CONFIG_PROVIDERS := Setting("config.providers", Type.LIST, "The worker's config providers that they may use.", ()),
+    PLUGINS := Setting(
+        "plugins", Type.LIST, "The classes that they may use although the worker cannot confine them.", ()
+    ),
+    TASKS_MAX := Setting("tasks.max", Type.INT, "The most tasks of all its connectors together.", 16, minimum=0),
 )
 
 
@@ -122,14 +126,14 @@ def _parse_team(name: str, grants: Mapping[str, str], shared: Shared) -> Team:
     values = GRANTS.validate({key.removeprefix(prefix): text for key, text in grants.items() if key.startswith(prefix)})
     for error in values.errors:
         raise ConfigError(TEAM_PREFIX + prefix + error.key, error.reason)
-    directories = AllowedDirectories.parse(values["directories"], f"{TEAM_PREFIX}{prefix}directories")
+    directories = AllowedDirectories.parse(values[DIRECTORIES], f"{TEAM_PREFIX}{prefix}directories")
     return Team(
         name=name,
-        hosts=tuple(pattern.lower() for pattern in values["hosts"]),
+        hosts=tuple(pattern.lower() for pattern in values[HOSTS]),
         directories=tuple(map(str, directories.directories)),
-        providers=values["config.providers"],
-        plugins=values["plugins"],
-        tasks_max=values["tasks.max"],
+        providers=values[CONFIG_PROVIDERS],
+        plugins=values[PLUGINS],
+        tasks_max=values[TASKS_MAX],
         shared=shared,
     )
 

@@ -6,6 +6,13 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.connect.api.connector_settings import (
+    TOPIC_CREATION_DEFAULT_FAMILY,
+    TOPIC_CREATION_DEFAULT_PARTITIONS,
+    TOPIC_CREATION_DEFAULT_REPLICATION_FACTOR,
+    TOPIC_CREATION_FAMILY,
+    TOPIC_CREATION_GROUPS,
+)
 from ottla.connect.api.errors import ConfigError
 from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Type
@@ -13,10 +20,14 @@ from ottla.settings.values import check_pattern
 
 _PREFIX: Final = "topic.creation."
 _GROUP: Final = Definition(
-    Setting("include", Type.LIST, "The topics of the group.", (), validator=lambda list_: [*map(check_pattern, list_)]),
-    Setting("exclude", Type.LIST, "Exceptions.", (), validator=lambda list_: [*map(check_pattern, list_)]),
-    Setting("partitions", Type.INT, "By default that of the default group.", minimum=-1),
-    Setting("replication.factor", Type.SHORT, "By default that of the default group.", minimum=-1),
+    INCLUDE := Setting(
+        "include", Type.LIST, "The topics of the group.", (), validator=lambda list_: [*map(check_pattern, list_)]
+    ),
+    EXCLUDE := Setting("exclude", Type.LIST, "Exceptions.", (), validator=lambda list_: [*map(check_pattern, list_)]),
+    PARTITIONS := Setting("partitions", Type.INT, "By default that of the default group.", minimum=-1),
+    REPLICATION_FACTOR := Setting(
+        "replication.factor", Type.SHORT, "By default that of the default group.", minimum=-1
+    ),
 )
 
 
@@ -39,12 +50,12 @@ def topic_groups(config: Values) -> list[TopicGroup]:
     Errors and warnings are added to those of ``config``.
     """
     default = TopicGroup(
-        partitions=config[f"{_PREFIX}default.partitions"],
-        replication_factor=config[f"{_PREFIX}default.replication.factor"],
-        config=config[f"{_PREFIX}default.*"],
+        partitions=config[TOPIC_CREATION_DEFAULT_PARTITIONS],
+        replication_factor=config[TOPIC_CREATION_DEFAULT_REPLICATION_FACTOR],
+        config=config[TOPIC_CREATION_DEFAULT_FAMILY],
     )
-    names = [name for name in config[f"{_PREFIX}groups"] if name != "default"]
-    unused = [key for key in config[f"{_PREFIX}*"] if not key.startswith(tuple(f"{name}." for name in names))]
+    names = [name for name in config[TOPIC_CREATION_GROUPS] if name != "default"]
+    unused = [key for key in config[TOPIC_CREATION_FAMILY] if not key.startswith(tuple(f"{name}." for name in names))]
     config.warnings += [f"{_PREFIX}{key} has no effect: its group is not listed in {_PREFIX}groups" for key in unused]
     if not (names or default.config or any(key.startswith(f"{_PREFIX}default.") for key in config.keys)):
         return []
@@ -52,15 +63,15 @@ def topic_groups(config: Values) -> list[TopicGroup]:
 
 
 def _group(config: Values, name: str, default: TopicGroup) -> TopicGroup:
-    family: Mapping[str, str] = config[f"{_PREFIX}*"]
+    family: Mapping[str, str] = config[TOPIC_CREATION_FAMILY]
     given = {key.removeprefix(f"{name}."): value for key, value in family.items() if key.startswith(f"{name}.")}
     values = _GROUP.validate(given, others=given.keys())
     config.errors += [ConfigError(f"{_PREFIX}{name}.{error.key}", error.reason) for error in values.errors]
     return TopicGroup(
-        include=values["include"],
-        exclude=values["exclude"],
-        partitions=values["partitions"] or default.partitions,
-        replication_factor=values["replication.factor"] or default.replication_factor,
+        include=values[INCLUDE],
+        exclude=values[EXCLUDE],
+        partitions=values[PARTITIONS] or default.partitions,
+        replication_factor=values[REPLICATION_FACTOR] or default.replication_factor,
         config={**default.config, **values.others},
     )
 

@@ -6,6 +6,12 @@ from typing import Any, Final, TypeVar
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.connect.api.connector_settings import (
+    PREDICATE_ALIASES,
+    PREDICATES_FAMILY,
+    TRANSFORM_ALIASES,
+    TRANSFORMS_FAMILY,
+)
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.api.stages import Predicate, Transform
 from ottla.connect.plugins import Plugins
@@ -16,14 +22,21 @@ from ottla.settings.setting import Setting, Type, ignored, prefixed
 from ottla.settings.values import parse_list
 
 _TYPE: Final = Definition(
-    Setting("type", Type.CLASS, "The class.", required=True), *ignored("plugin.version", "each class has one version")
+    _CLASS := Setting("type", Type.CLASS, "The class.", required=True),
+    *ignored("plugin.version", "each class has one version"),
 )
 _CONDITIONAL: Final = Definition(
     *_TYPE,
-    Setting("predicate", Type.STRING, "The alias of a predicate.", default=""),
-    Setting("negate", Type.BOOLEAN, "Whether the transform applies where the predicate is false.", default=False),
+    _PREDICATE := Setting("predicate", Type.STRING, "The alias of a predicate.", default=""),
+    _NEGATE := Setting(
+        "negate", Type.BOOLEAN, "Whether the transform applies where the predicate is false.", default=False
+    ),
 )
 
+_KINDS: Final = {
+    "transforms": (TRANSFORM_ALIASES, TRANSFORMS_FAMILY),
+    "predicates": (PREDICATE_ALIASES, PREDICATES_FAMILY),
+}
 T = TypeVar("T", Transform, Predicate)
 
 
@@ -44,13 +57,13 @@ def transform_chain(config: Values) -> list[Stage]:
     stages = []
     for alias in _aliases(config, "transforms"):
         transform, common = _construct(config, f"transforms.{alias}.", TRANSFORMS, _CONDITIONAL)
-        name = common["predicate"].strip()
+        name = common[_PREDICATE].strip()
         if name and name not in predicates:
             config.errors.append(ConfigError(f"transforms.{alias}.predicate", f"{name!r} is not listed in predicates"))
-        elif common["negate"] and not name:
+        elif common[_NEGATE] and not name:
             config.errors.append(ConfigError(f"transforms.{alias}.negate", "there is no predicate to negate"))
         elif transform is not None:
-            stages.append(Stage(alias, common["type"], _conditional(transform, predicates.get(name), common["negate"])))
+            stages.append(Stage(alias, common[_CLASS], _conditional(transform, predicates.get(name), common[_NEGATE])))
     return stages
 
 
@@ -70,11 +83,12 @@ def chain_settings(config: Mapping[str, str]) -> Iterator[Setting]:
 
 
 def _aliases(config: Values, kind: str) -> tuple[str, ...]:
-    aliases: tuple[str, ...] = config[kind]
+    listed, prefixed_settings = _KINDS[kind]
+    aliases = config[listed]
     if len(set(aliases)) < len(aliases):
         config.errors.append(ConfigError(kind, "an alias is listed twice"))
     prefixes = tuple(f"{alias}." for alias in aliases)
-    unused = [key for key in config[f"{kind}.*"] if not key.startswith(prefixes)]
+    unused = [key for key in config[prefixed_settings] if not key.startswith(prefixes)]
     config.warnings += [f"{kind}.{key} has no effect: its alias is not listed in {kind}" for key in unused]
     return aliases
 
@@ -82,13 +96,13 @@ def _aliases(config: Values, kind: str) -> tuple[str, ...]:
 def _construct(config: Values, prefix: str, plugins: Plugins[T], shared: Definition) -> tuple[T | None, Values]:
     """Return the plugin that the settings with a prefix describe, or None, and the values of ``shared``."""
     kind, _, alias = prefix.partition(".")
-    family: Mapping[str, str] = config[f"{kind}.*"]
-    given = {key.removeprefix(alias): value for key, value in family.items() if key.startswith(alias)}
+    _, family = _KINDS[kind]
+    given = {key.removeprefix(alias): value for key, value in config[family].items() if key.startswith(alias)}
     common = shared.validate(given, others=given.keys())
     errors, warnings, plugin = list(common.errors), list(common.warnings), None
     try:
         if not errors:
-            plugin_class = plugins.get(common["type"]).load()
+            plugin_class = plugins.get(common[_CLASS]).load()
             own = plugin_class.settings.validate(common.others)
             own.raise_errors()
             plugin = plugin_class(own)

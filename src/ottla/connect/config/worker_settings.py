@@ -23,8 +23,8 @@ from ottla.connect.config.providers import ConfigProviders
 from ottla.connect.config.teams import TEAM_PREFIX, TEAMS, Shared, check_team_names, parse_teams, without_credentials
 from ottla.model.hosts import canonical_url
 from ottla.services.security.settings import SecuritySettings, split_security
-from ottla.settings.definition import Definition, Values
-from ottla.settings.setting import Setting, Type, group, ignored, rejected
+from ottla.settings.definition import Definition
+from ottla.settings.setting import Setting, Type, family, group, ignored, rejected
 from ottla.settings.values import parse_list
 
 PORT: Final = 8083
@@ -32,23 +32,29 @@ PORT: Final = 8083
 SETTINGS: Final = Definition(
     *group(
         "Cluster",
-        Setting("group.id", Type.STRING, "Workers with the same id share their connectors.", "connect-cluster"),
+        GROUP_ID := Setting(
+            "group.id", Type.STRING, "Workers with the same id share their connectors.", "connect-cluster"
+        ),
         Setting(
             "listeners", Type.STRING, "The address of the REST API: one `http://HOST:PORT` or `https://HOST:PORT`."
         ),
-        Setting(
+        REST_ADVERTISED_HOST_NAME := Setting(
             "rest.advertised.host.name",
             Type.STRING,
             "The host that identifies this worker; by default that of the listener, or the machine's name.",
         ),
-        Setting(
+        REST_ADVERTISED_PORT := Setting(
             "rest.advertised.port",
             Type.INT,
             "The port that identifies this worker; by default that of the listener.",
             lenient=True,
         ),
-        Setting("session.timeout.ms", Type.INT, "How soon the connectors of a silent worker are reassigned.", 10_000),
-        Setting("heartbeat.interval.ms", Type.INT, "The time between heartbeats to the group coordinator.", 3000),
+        SESSION_TIMEOUT_MS := Setting(
+            "session.timeout.ms", Type.INT, "How soon the connectors of a silent worker are reassigned.", 10_000
+        ),
+        HEARTBEAT_INTERVAL_MS := Setting(
+            "heartbeat.interval.ms", Type.INT, "The time between heartbeats to the group coordinator.", 3000
+        ),
         *ignored("connect.protocol, scheduled.rebalance.max.delay.ms", "there is one rebalance protocol"),
         *ignored("listeners.*", "the listener is not HTTPS"),
         *ignored("rest.advertised.listener", "workers do not forward requests"),
@@ -56,18 +62,26 @@ SETTINGS: Final = Definition(
     ),
     *group(
         "Internal topics",
-        Setting("config.storage.topic", Type.STRING, "The topic for connector configurations.", "connect-configs"),
-        Setting("offset.storage.topic", Type.STRING, "The topic for the offsets of sources.", "connect-offsets"),
-        Setting("status.storage.topic", Type.STRING, "The topic for the status of connectors.", "connect-status"),
-        Setting(
+        CONFIG_STORAGE_TOPIC := Setting(
+            "config.storage.topic", Type.STRING, "The topic for connector configurations.", "connect-configs"
+        ),
+        OFFSET_STORAGE_TOPIC := Setting(
+            "offset.storage.topic", Type.STRING, "The topic for the offsets of sources.", "connect-offsets"
+        ),
+        STATUS_STORAGE_TOPIC := Setting(
+            "status.storage.topic", Type.STRING, "The topic for the status of connectors.", "connect-status"
+        ),
+        _CONFIG_REPLICAS := Setting(
             "config.storage.replication.factor",
             Type.INT,
             "The replication factor of that topic, capped at the number of brokers; -1 means 3.",
             default=-1,
         ),
-        *(
-            Setting(f"{kind}.storage.replication.factor", Type.INT, "Likewise; -1 means that of the config topic.", -1)
-            for kind in ("offset", "status")
+        _OFFSET_REPLICAS := Setting(
+            "offset.storage.replication.factor", Type.INT, "Likewise; -1 means that of the config topic.", -1
+        ),
+        _STATUS_REPLICAS := Setting(
+            "status.storage.replication.factor", Type.INT, "Likewise; -1 means that of the config topic.", -1
         ),
         *ignored(
             "config.storage.*, offset.storage.*, status.storage.*", "each topic is compacted and has one partition"
@@ -78,34 +92,32 @@ SETTINGS: Final = Definition(
     *group(
         "Connectors",
         *CONVERTER_SETTINGS,
-        Setting(
+        CONVERTER_REGISTRY_FAMILY := family(
             f"{CONVERTER_REGISTRY}*",
-            Type.STRING,
             "A schema registry's `url`, and the `ssl.*` and credentials of all converters that use it and have none.",
         ),
-        Setting("producer.*", Type.STRING, "Client settings for the producers of sources."),
-        Setting("consumer.*", Type.STRING, "Client settings for the consumers of sinks."),
-        Setting("admin.*", Type.STRING, "Client settings for topic creation and the offsets API."),
-        Setting(
+        family("producer.*", "Client settings for the producers of sources."),
+        family("consumer.*", "Client settings for the consumers of sinks."),
+        family("admin.*", "Client settings for topic creation and the offsets API."),
+        CONNECT_ALLOWED_DIRECTORIES := Setting(
             ALLOWED_DIRECTORIES,
             Type.STRING,
             "The comma-separated directories in which connectors may open files; by default any.",
             default="",
         ),
-        Setting(
+        CONNECT_TEAMS := Setting(
             TEAMS,
             Type.LIST,
             "The teams whose users manage the connectors named `TEAM.*`, as far as their ACLs allow.",
             (),
             validator=check_team_names,
         ),
-        Setting(
+        CONNECT_TEAM_FAMILY := family(
             f"{TEAM_PREFIX}*",
-            Type.STRING,
             "What a team's connectors may use: `TEAM.hosts`, `TEAM.directories`, `TEAM.config.providers`, "
             "`TEAM.plugins` and `TEAM.tasks.max`.",
         ),
-        Setting(
+        CONNECTOR_CLIENT_CONFIG_OVERRIDE_POLICY := Setting(
             "connector.client.config.override.policy",
             Type.STRING,
             "Which client settings a connector may override: all, only its principal, or none.",
@@ -113,16 +125,20 @@ SETTINGS: Final = Definition(
             choices=("All", "Principal", "None"),
         ),
         Setting("config.providers", Type.LIST, "The names of the config providers that connectors may use.", ()),
-        Setting("config.providers.*", Type.STRING, "`NAME.class`, and the provider's settings as `NAME.param.*`."),
-        Setting(
+        family("config.providers.*", "`NAME.class`, and the provider's settings as `NAME.param.*`."),
+        TASK_CALL_TIMEOUT_MS := Setting(
             "task.call.timeout.ms",
             Type.INT,
             "How long one call of a task may block before its process is killed and the task restarts.",
             default=300_000,
             minimum=1000,
         ),
-        Setting("topic.tracking.enable", Type.BOOLEAN, "Whether to record the topics of each connector.", True),
-        Setting("topic.tracking.allow.reset", Type.BOOLEAN, "Whether the REST API may reset that record.", True),
+        TOPIC_TRACKING_ENABLE := Setting(
+            "topic.tracking.enable", Type.BOOLEAN, "Whether to record the topics of each connector.", True
+        ),
+        TOPIC_TRACKING_ALLOW_RESET := Setting(
+            "topic.tracking.allow.reset", Type.BOOLEAN, "Whether the REST API may reset that record.", True
+        ),
         *ignored("plugin.path, plugin.discovery", "plugins are built in or installed with pip"),
         *ignored("exactly.once.source.support", "sources always deliver exactly once"),
         *ignored("topic.creation.enable", "sources can always create topics"),
@@ -200,9 +216,9 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
     values = SETTINGS.parse(config, others=CLIENT_SETTINGS)
     converters = {key: value for key, value in config.items() if key.startswith(CONVERTER_PREFIXES)}
     restrictions = Restrictions(
-        directories=AllowedDirectories.parse(values[ALLOWED_DIRECTORIES]),
+        directories=AllowedDirectories.parse(values[CONNECT_ALLOWED_DIRECTORIES]),
         providers={key: value for key, value in config.items() if key.startswith("config.providers")},
-        override_policy=values["connector.client.config.override.policy"],
+        override_policy=values[CONNECTOR_CLIENT_CONFIG_OVERRIDE_POLICY],
     )
     providers = ConfigProviders(restrictions.providers, restrictions.directories)
     prefixed = {key: value for key, value in config.items() if key.startswith(PREFIXES)}
@@ -210,29 +226,29 @@ def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:
     converter_warnings = [str(error) for part in converter_configs(converters).values() for error in part.errors]
     clients = connector_clients(values.others, prefixed)
     settings = WorkerSettings(
-        group_id=values["group.id"],
-        configs_topic=values["config.storage.topic"],
-        offsets_topic=values["offset.storage.topic"],
-        status_topic=values["status.storage.topic"],
-        replicas_max=_replication_factor(values, "config") or 3,
-        offsets_replicas_max=_replication_factor(values, "offset"),
-        status_replicas_max=_replication_factor(values, "status"),
-        session_timeout_ms=values["session.timeout.ms"],
-        heartbeat_interval_ms=values["heartbeat.interval.ms"],
-        worker_id=f"{values['rest.advertised.host.name'] or '127.0.0.1'}:{values['rest.advertised.port'] or PORT}",
+        group_id=values[GROUP_ID],
+        configs_topic=values[CONFIG_STORAGE_TOPIC],
+        offsets_topic=values[OFFSET_STORAGE_TOPIC],
+        status_topic=values[STATUS_STORAGE_TOPIC],
+        replicas_max=_replication_factor(values[_CONFIG_REPLICAS]) or 3,
+        offsets_replicas_max=_replication_factor(values[_OFFSET_REPLICAS]),
+        status_replicas_max=_replication_factor(values[_STATUS_REPLICAS]),
+        session_timeout_ms=values[SESSION_TIMEOUT_MS],
+        heartbeat_interval_ms=values[HEARTBEAT_INTERVAL_MS],
+        worker_id=f"{values[REST_ADVERTISED_HOST_NAME] or '127.0.0.1'}:{values[REST_ADVERTISED_PORT] or PORT}",
         converters=converters,
-        converter_registry=registry_defaults(values[f"{CONVERTER_REGISTRY}*"]),
-        registry_needs_login=any("auth." in key for key in values[f"{CONVERTER_REGISTRY}*"]),
+        converter_registry=registry_defaults(values[CONVERTER_REGISTRY_FAMILY]),
+        registry_needs_login=any("auth." in key for key in values[CONVERTER_REGISTRY_FAMILY]),
         clients=values.others,
         security=security,
         connector_clients=replace(clients, password_mechanism=next(iter(security.mechanisms), None)),
         restrictions=restrictions,
-        call_timeout_ms=values["task.call.timeout.ms"],
-        tracks_topics=values["topic.tracking.enable"],
-        allows_topics_reset=values["topic.tracking.allow.reset"],
+        call_timeout_ms=values[TASK_CALL_TIMEOUT_MS],
+        tracks_topics=values[TOPIC_TRACKING_ENABLE],
+        allows_topics_reset=values[TOPIC_TRACKING_ALLOW_RESET],
         warnings=(*values.warnings, *converter_warnings, *providers.warnings),
     )
-    teams = parse_teams(values[TEAMS], values[f"{TEAM_PREFIX}*"], _shared_with_teams(settings))
+    teams = parse_teams(values[CONNECT_TEAMS], values[CONNECT_TEAM_FAMILY], _shared_with_teams(settings))
     restrictions = replace(restrictions, teams=teams)
     _check_teams(restrictions)
     return replace(settings, restrictions=restrictions)
@@ -262,6 +278,5 @@ def _check_teams(restrictions: Restrictions) -> None:
             raise ConfigError(team.setting("config.providers"), warning)
 
 
-def _replication_factor(values: Values, kind: str) -> int | None:
-    factor: int = values[f"{kind}.storage.replication.factor"]
+def _replication_factor(factor: int) -> int | None:
     return factor if factor > 0 else None

@@ -19,31 +19,35 @@ class ApicurioAvroConverter(RegistryConverter):
 
     kind = "AVRO"
     settings = Definition(
-        Setting(
+        URL := Setting(
             f"{_PREFIX}url", Type.STRING, "The registry. `/apis/registry/v2` becomes `/apis/ccompat/v7`.", required=True
         ),
-        Setting(f"{_PREFIX}as-confluent", Type.BOOLEAN, "It must be true.", default=False),
+        AS_CONFLUENT := Setting(f"{_PREFIX}as-confluent", Type.BOOLEAN, "It must be true.", default=False),
         Setting(f"{_PREFIX}use-id", Type.STRING, "The id in the records.", default="contentId", choices=("contentId",)),
         Setting(f"{_PREFIX}headers.enabled", Type.BOOLEAN, "Whether it is in a header.", False, choices=("false",)),
-        Setting(f"{_PREFIX}auto-register", Type.BOOLEAN, "Whether new schemas are registered.", default=False),
-        Setting(f"{_PREFIX}find-latest", Type.BOOLEAN, "Otherwise, whether to write the latest schema.", default=False),
+        AUTO_REGISTER := Setting(
+            f"{_PREFIX}auto-register", Type.BOOLEAN, "Whether new schemas are registered.", default=False
+        ),
+        FIND_LATEST := Setting(
+            f"{_PREFIX}find-latest", Type.BOOLEAN, "Otherwise, whether to write the latest schema.", default=False
+        ),
         LENGTH_PREFIXED_BYTES,
         *ignored(f"{_PREFIX}check-period-ms", "the cache is not configurable"),
     )
 
     def __init__(self, config: Values, *, is_key: bool) -> None:
-        if not config[f"{_PREFIX}as-confluent"]:
+        if not config[self.AS_CONFLUENT]:
             raise config.error(
-                f"{_PREFIX}as-confluent",
+                self.AS_CONFLUENT,
                 "Apicurio's own wire format is not supported: set it to true, or use Confluent's AvroConverter",
             )
-        url = _NATIVE_API.sub("/apis/ccompat/v7", config[f"{_PREFIX}url"].strip())
-        choice = SchemaChoice(register=config[f"{_PREFIX}auto-register"], latest=config[f"{_PREFIX}find-latest"])
+        url = _NATIVE_API.sub("/apis/ccompat/v7", config[self.URL].strip())
+        choice = SchemaChoice(register=config[self.AUTO_REGISTER], latest=config[self.FIND_LATEST])
         super().__init__(
             config.others | {"schema.registry.url": url},
             choice,
             is_key=is_key,
-            length_prefixed_bytes=config["length.prefixed.bytes"],
+            length_prefixed_bytes=config[LENGTH_PREFIXED_BYTES],
         )
 
     def declare(self, schema: DataType, registered: RegisteredSchema | None) -> Declared:

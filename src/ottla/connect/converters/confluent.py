@@ -39,28 +39,39 @@ def _subject_name(strategy: str) -> str:
     raise ValueError(f"unknown strategy {strategy!r}; available: {', '.join(_STRATEGIES)}")
 
 
-def _only(name: str, value: bool, documentation: str) -> Setting:
+def _strategy(part: str) -> Setting[str]:
+    documentation = f"For {part}s: TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy."
+    return Setting(
+        f"{part}.subject.name.strategy", Type.CLASS, documentation, "TopicNameStrategy", validator=_subject_name
+    )
+
+
+def _only(name: str, value: bool, documentation: str) -> Setting[bool]:
     """Return a setting of which only Confluent's default is implemented."""
     return Setting(name, Type.BOOLEAN, documentation, default=value, choices=(str(value).lower(),))
 
 
 SHARED_SETTINGS: Final = Definition(
-    Setting("auto.register.schemas", Type.BOOLEAN, "Whether new schemas are registered, or must exist.", default=True),
-    Setting("use.schema.id", Type.INT, "Without automatic registration, the schema to write.", default=-1, minimum=-1),
-    Setting("use.latest.version", Type.BOOLEAN, "Without either, whether to write the subject's latest schema.", False),
-    Setting("normalize.schemas", Type.BOOLEAN, "Whether the registry normalizes schemas.", default=False),
-    *(
-        Setting(
-            f"{part}.subject.name.strategy",
-            Type.CLASS,
-            f"For {part}s: TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy.",
-            default="TopicNameStrategy",
-            validator=_subject_name,
-        )
-        for part in ("key", "value")
+    AUTO_REGISTER_SCHEMAS := Setting(
+        "auto.register.schemas", Type.BOOLEAN, "Whether new schemas are registered, or must exist.", default=True
     ),
-    Setting("scrub.invalid.names", Type.BOOLEAN, "Whether invalid characters in names are replaced.", default=False),
-    Setting("ignore.default.for.nullables", Type.BOOLEAN, "If false, a field's default replaces null.", default=True),
+    USE_SCHEMA_ID := Setting(
+        "use.schema.id", Type.INT, "Without automatic registration, the schema to write.", default=-1, minimum=-1
+    ),
+    USE_LATEST_VERSION := Setting(
+        "use.latest.version", Type.BOOLEAN, "Without either, whether to write the subject's latest schema.", False
+    ),
+    NORMALIZE_SCHEMAS := Setting(
+        "normalize.schemas", Type.BOOLEAN, "Whether the registry normalizes schemas.", default=False
+    ),
+    _KEY_STRATEGY := _strategy("key"),
+    _VALUE_STRATEGY := _strategy("value"),
+    SCRUB_INVALID_NAMES := Setting(
+        "scrub.invalid.names", Type.BOOLEAN, "Whether invalid characters in names are replaced.", default=False
+    ),
+    IGNORE_DEFAULT_FOR_NULLABLES := Setting(
+        "ignore.default.for.nullables", Type.BOOLEAN, "If false, a field's default replaces null.", default=True
+    ),
     _only("generalized.sum.type.support", False, "Whether unions are structs with a common parameter."),
     *ignored("latest.compatibility.strict, id.compatibility.strict", "each value is checked against the schema"),
     *ignored(
@@ -77,22 +88,22 @@ class ConfluentConverter(RegistryConverter):
 
     def __init__(self, config: Values, *, is_key: bool, length_prefixed_bytes: bool = False) -> None:
         choice = SchemaChoice(
-            subject_name=_subject_name(config[f"{'key' if is_key else 'value'}.subject.name.strategy"]),
-            register=config["auto.register.schemas"],
-            schema_id=None if config["use.schema.id"] < 0 else config["use.schema.id"],
-            latest=config["use.latest.version"],
-            normalize=config["normalize.schemas"],
+            subject_name=_subject_name(config[_KEY_STRATEGY if is_key else _VALUE_STRATEGY]),
+            register=config[AUTO_REGISTER_SCHEMAS],
+            schema_id=None if config[USE_SCHEMA_ID] < 0 else config[USE_SCHEMA_ID],
+            latest=config[USE_LATEST_VERSION],
+            normalize=config[NORMALIZE_SCHEMAS],
         )
         if choice.register and (choice.latest or choice.schema_id is not None):
             name = "use.latest.version" if choice.latest else "use.schema.id"
             config.warnings.append(f"{name} has no effect: it needs auto.register.schemas=false")
         super().__init__(config.others, choice, is_key=is_key, length_prefixed_bytes=length_prefixed_bytes)
         self.config = config
-        self.replaces_nulls: bool = not config["ignore.default.for.nullables"]
+        self.replaces_nulls: bool = not config[IGNORE_DEFAULT_FOR_NULLABLES]
 
     def prepare(self, schema: DataType) -> tuple[DataType, Convert | None]:
         fill = with_defaults(schema) if self.replaces_nulls else None
-        if not self.config["scrub.invalid.names"]:
+        if not self.config[SCRUB_INVALID_NAMES]:
             return schema, fill
         scrubbed, rename = renamed(schema, _scrubbed, lambda name: ".".join(map(_scrubbed, name.split("."))))
         return scrubbed, rename if fill is None else lambda value: rename(fill(value))
@@ -109,7 +120,9 @@ class AvroConverter(ConfluentConverter):
     kind = "AVRO"
     settings = Definition(
         *SHARED_SETTINGS,
-        Setting("connect.meta.data", Type.BOOLEAN, "Whether schemas have these properties.", default=True),
+        CONNECT_META_DATA := Setting(
+            "connect.meta.data", Type.BOOLEAN, "Whether schemas have these properties.", default=True
+        ),
         LENGTH_PREFIXED_BYTES,
         *ignored("enhanced.avro.schema.support", "enums and the names of records are always kept"),
         *ignored("allow.optional.map.keys", "such maps are always arrays of entries"),
@@ -122,12 +135,12 @@ class AvroConverter(ConfluentConverter):
     )
 
     def __init__(self, config: Values, *, is_key: bool) -> None:
-        super().__init__(config, is_key=is_key, length_prefixed_bytes=config["length.prefixed.bytes"])
+        super().__init__(config, is_key=is_key, length_prefixed_bytes=config[LENGTH_PREFIXED_BYTES])
 
     def declare(self, schema: DataType, registered: RegisteredSchema | None) -> Declared:
         if registered is not None:
             return declare_registered(schema, registered)
-        return declare_avro(schema, connect=self.config["connect.meta.data"])
+        return declare_avro(schema, connect=self.config[self.CONNECT_META_DATA])
 
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         try:
@@ -155,8 +168,12 @@ class JsonSchemaConverter(ConfluentConverter):
     settings = Definition(
         *SHARED_SETTINGS,
         DECIMAL_FORMAT,
-        Setting("replace.null.with.default", Type.BOOLEAN, "Whether a field's default replaces null.", default=False),
-        Setting("json.fail.invalid.schema", Type.BOOLEAN, "Whether values are validated when written.", default=False),
+        REPLACE_NULL_WITH_DEFAULT := Setting(
+            "replace.null.with.default", Type.BOOLEAN, "Whether a field's default replaces null.", default=False
+        ),
+        JSON_FAIL_INVALID_SCHEMA := Setting(
+            "json.fail.invalid.schema", Type.BOOLEAN, "Whether values are validated when written.", default=False
+        ),
         _only("object.additional.properties", True, "Whether objects allow further properties."),
         _only("use.optional.for.nonrequired", False, "Whether properties that are not required are optional."),
         *ignored("json.write.dates.iso8601, json.fail.unknown.properties", "it concerns Java's classes"),
@@ -164,13 +181,13 @@ class JsonSchemaConverter(ConfluentConverter):
 
     def __init__(self, config: Values, *, is_key: bool) -> None:
         super().__init__(config, is_key=is_key)
-        self.replaces_nulls |= config["replace.null.with.default"]
+        self.replaces_nulls |= config[self.REPLACE_NULL_WITH_DEFAULT]
 
     def declare(self, schema: DataType, registered: RegisteredSchema | None) -> Declared:
-        as_numbers = self.config["decimal.format"] == "NUMERIC"
+        as_numbers = self.config[DECIMAL_FORMAT] == "NUMERIC"
         if registered is None:
             declared = declare_json(schema, decimals_as_numbers=as_numbers)
-            if not self.config["json.fail.invalid.schema"]:
+            if not self.config[self.JSON_FAIL_INVALID_SCHEMA]:
                 return declared
             registered = RegisteredSchema(0, self.kind, declared.text)
         return declare_registered(schema, registered, decimals_as_numbers=as_numbers)
@@ -182,8 +199,10 @@ class ProtobufConverter(ConfluentConverter):
     kind = "PROTOBUF"
     settings = Definition(
         *SHARED_SETTINGS,
-        Setting("optional.for.nullables", Type.BOOLEAN, "Whether nullable scalars are `optional` fields.", False),
-        Setting(
+        OPTIONAL_FOR_NULLABLES := Setting(
+            "optional.for.nullables", Type.BOOLEAN, "Whether nullable scalars are `optional` fields.", False
+        ),
+        WRAPPER_FOR_NULLABLES := Setting(
             "wrapper.for.nullables",
             Type.BOOLEAN,
             "Whether nullable scalars are wrapper messages; `optional.for.nullables` takes precedence. With neither, "
@@ -200,6 +219,6 @@ class ProtobufConverter(ConfluentConverter):
     def declare(self, schema: DataType, registered: RegisteredSchema | None) -> Declared:
         if registered is not None:
             return declare_registered(schema, registered)
-        if self.config["optional.for.nullables"]:
+        if self.config[self.OPTIONAL_FOR_NULLABLES]:
             return declare_protobuf(schema, nullables="optional")
-        return declare_protobuf(schema, nullables="wrapper" if self.config["wrapper.for.nullables"] else "zero")
+        return declare_protobuf(schema, nullables="wrapper" if self.config[self.WRAPPER_FOR_NULLABLES] else "zero")

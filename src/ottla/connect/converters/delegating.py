@@ -5,6 +5,7 @@ from typing import Any, Final
 from ottla.connect.api import ConfigError, DataType, Definition, Setting, Type, Values
 from ottla.connect.converters.construction import ConverterConfig
 from ottla.connect.converters.primitives import ByteArrayConverter
+from ottla.settings.setting import family
 
 _DELEGATE: Final = "delegate.converter.type"
 
@@ -13,17 +14,17 @@ class BinaryDataConverter(ByteArrayConverter):
     """Bytes as they are. Other values, such as heartbeats, go to another converter."""
 
     settings = Definition(
-        Setting(_DELEGATE, Type.CLASS, "The class of the other converter."),
-        Setting(f"{_DELEGATE}.*", Type.STRING, "Its settings."),
+        DELEGATE := Setting(_DELEGATE, Type.CLASS, "The class of the other converter."),
+        DELEGATE_FAMILY := family(f"{_DELEGATE}.*", "Its settings."),
     )
 
     def __init__(self, config: Values, *, is_key: bool) -> None:
         self._delegate = None
-        if _DELEGATE in config:
-            if any(key.startswith(_DELEGATE) for key in config[f"{_DELEGATE}.*"]):
+        if (class_name := config[self.DELEGATE]) is not None:
+            if any(key.startswith(_DELEGATE) for key in config[self.DELEGATE_FAMILY]):
                 raise ConfigError(_DELEGATE, "the delegate cannot have a delegate")
-            given = {f"{_DELEGATE}.{key}": value for key, value in config[f"{_DELEGATE}.*"].items()}
-            delegate = ConverterConfig(given | {_DELEGATE: config[_DELEGATE]}, _DELEGATE, is_key=is_key)
+            given = {f"{_DELEGATE}.{key}": value for key, value in config[self.DELEGATE_FAMILY].items()}
+            delegate = ConverterConfig(given | {_DELEGATE: class_name}, _DELEGATE, is_key=is_key)
             self._delegate = delegate.converter()
             config.warnings += delegate.warnings
 

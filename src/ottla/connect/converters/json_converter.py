@@ -87,27 +87,33 @@ class JsonConverter(JsonCodec, Converter):
     """JSON, by default in an envelope with its schema."""
 
     settings = Definition(
-        Setting("schemas.enable", Type.BOOLEAN, "Whether each value has a `schema` and `payload` envelope.", True),
-        Setting("schema.content", Type.STRING, "For sinks: the schema of values that have no envelope."),
+        SCHEMAS_ENABLE := Setting(
+            "schemas.enable", Type.BOOLEAN, "Whether each value has a `schema` and `payload` envelope.", True
+        ),
+        SCHEMA_CONTENT := Setting(
+            "schema.content", Type.STRING, "For sinks: the schema of values that have no envelope."
+        ),
         DECIMAL_FORMAT,
-        Setting("replace.null.with.default", Type.BOOLEAN, "Whether a field's default replaces null.", default=False),
+        REPLACE_NULL_WITH_DEFAULT := Setting(
+            "replace.null.with.default", Type.BOOLEAN, "Whether a field's default replaces null.", default=False
+        ),
         *ignored("schemas.cache.size", "the cache is not configurable"),
     )
 
     def __init__(self, config: Values, *, is_key: bool) -> None:
         super().__init__(
-            schemas=config["schemas.enable"],
-            decimals_as_numbers=config["decimal.format"] == "NUMERIC",
-            replace_nulls=config["replace.null.with.default"],
+            schemas=config[self.SCHEMAS_ENABLE],
+            decimals_as_numbers=config[DECIMAL_FORMAT] == "NUMERIC",
+            replace_nulls=config[self.REPLACE_NULL_WITH_DEFAULT],
         )
         self._fixed: tuple[Convert, DataType | None] | None = None
-        if (content := (config["schema.content"] or "").strip()) and not config["schemas.enable"]:
+        if (content := (config[self.SCHEMA_CONTENT] or "").strip()) and not config[self.SCHEMAS_ENABLE]:
             config.warnings.append("schema.content has no effect: it needs schemas.enable=true")
         elif content:
             try:
                 self._fixed = self._reader(content.encode())
             except ValueError as error:
-                raise config.error("schema.content", f"it is not a valid schema: {error}") from None
+                raise config.error(self.SCHEMA_CONTENT, f"it is not a valid schema: {error}") from None
 
     def from_bytes(self, topic: str, data: bytes | None) -> tuple[Any, DataType | None]:
         if self._fixed is None or data is None:

@@ -33,7 +33,7 @@ class StringConverter(Converter):
     """Text. Any other value is written as JSON, and bytes that are not valid text are read as U+FFFD."""
 
     settings = Definition(
-        Setting(
+        CONVERTER_ENCODING := Setting(
             "converter.encoding",
             Type.STRING,
             "The character encoding.",
@@ -45,7 +45,7 @@ class StringConverter(Converter):
 
     def __init__(self, config: Values, *, is_key: bool) -> None:
         self._json = JsonCodec(schemas=False)
-        self._codec = _codec(config["converter.encoding"])
+        self._codec = _codec(config[self.CONVERTER_ENCODING])
         # Without a byte order mark, Java's UTF-16 and UTF-32 are big-endian, and Python's have the machine's order.
         self._unmarked = f"{self._codec}-be" if self._codec in ("utf-16", "utf-32") else self._codec
         self._mark = codecs.BOM_UTF16_BE if self._codec == "utf-16" else b""

@@ -11,7 +11,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.client import Admin, ErrorCode, KafkaError, TopicPartition
-from ottla.connect.api.connector_settings import OFFSETS_TOPIC
+from ottla.connect.api.connector_settings import CONSUMER_OVERRIDE_FAMILY, OFFSETS_TOPIC
 from ottla.connect.api.errors import PermanentError
 from ottla.connect.config.connector_config import kind_of
 from ottla.connect.rest.herder import Herder
@@ -193,7 +193,7 @@ class OffsetsApi:
         """Yield a client for the cluster that has a sink's offsets, and its consumer group."""
         async with _as_connector(name):
             values, clients = self._connect.configured(name, self._connect.configs.find(name))
-            elsewhere = "bootstrap.servers" in values["consumer.override.*"]
+            elsewhere = "bootstrap.servers" in values[CONSUMER_OVERRIDE_FAMILY]
             async with Admin.from_config(clients.consumer_admin if elsewhere else clients.admin) as admin:
                 yield admin, sink_group(name, clients.consumer)
 

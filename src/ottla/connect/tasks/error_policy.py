@@ -11,6 +11,13 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from ottla.client import ConsumerRecord, ProducerRecord
+from ottla.connect.api.connector_settings import (
+    ERRORS_DEADLETTERQUEUE_CONTEXT_HEADERS_ENABLE,
+    ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
+    ERRORS_LOG_ENABLE,
+    ERRORS_LOG_INCLUDE_MESSAGES,
+    ERRORS_TOLERANCE,
+)
 from ottla.connect.api.errors import BadRecordError
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.runtime.logging import get_logger
@@ -67,8 +74,8 @@ class ErrorPolicy:
 
     def __init__(self, config: ConnectorConfig, task: int, record_bytes_max: int = RECORD_BYTES_MAX) -> None:
         self.record_bytes_max = record_bytes_max
-        self.tolerant: bool = config.values["errors.tolerance"] == "all"
-        self.topic: str = config.values["errors.deadletterqueue.topic.name"].strip()
+        self.tolerant: bool = config.values[ERRORS_TOLERANCE] == "all"
+        self.topic: str = config.values[ERRORS_DEADLETTERQUEUE_TOPIC_NAME].strip()
         self.dead_letters: list[ProducerRecord] = []
         """They have to be written before the offsets of their records are committed."""
         self.skipped = 0
@@ -85,15 +92,15 @@ class ErrorPolicy:
             raise BadRecordError(failure.summary) from failure.error
         self.skipped += 1
         values = self._config.values
-        if values["errors.log.enable"]:
+        if values[ERRORS_LOG_ENABLE]:
             shown: object = "set errors.log.include.messages=true to log it"
-            if values["errors.log.include.messages"]:
+            if values[ERRORS_LOG_INCLUDE_MESSAGES]:
                 shown = {"key": failure.key, "value": failure.value}
             reason = self._config.without_secrets(failure.summary)
             log.error("record skipped", connector=self._config.name, reason=reason, record=shown)
         if self.topic:
             headers = failure.headers
-            if values["errors.deadletterqueue.context.headers.enable"] or self._config.connector.kind == "source":
+            if values[ERRORS_DEADLETTERQUEUE_CONTEXT_HEADERS_ENABLE] or self._config.connector.kind == "source":
                 headers += self._context_headers(failure)
             value, room = failure.value, self.record_bytes_max - record_bytes(failure.key, None, headers)
             if value is not None and len(value) > room:

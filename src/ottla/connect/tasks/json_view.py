@@ -10,7 +10,7 @@ from msgspec import Struct
 from ottla.connect.api import DataType
 from ottla.connect.api.output import StoredRecord
 from ottla.connect.config.connector_config import ConnectorConfig
-from ottla.connect.converters.confluent import ConfluentConverter
+from ottla.connect.converters.confluent import AUTO_REGISTER_SCHEMAS, ConfluentConverter
 from ottla.connect.converters.construction import ConverterConfig
 from ottla.connect.converters.json_converter import SCHEMAS_MAX, JsonCodec, JsonConverter
 from ottla.connect.converters.registry_converter import RegistryConverter
@@ -48,7 +48,7 @@ class ConverterView:
         # Of the converters with a registry, only Confluent's can be kept from registering a schema.
         self._has_round_trip = isinstance(converter, ConfluentConverter) or not isinstance(converter, RegistryConverter)
         self._unregistered: set[tuple[str, DataType | None]] = set()
-        if isinstance(converter, ConfluentConverter) and converter.config["auto.register.schemas"]:
+        if isinstance(converter, ConfluentConverter) and converter.config[AUTO_REGISTER_SCHEMAS]:
             prefix = f"{part}.converter"
             settings = {**config.text, **{f"{prefix}.{name}": value for name, value in _ONLY_LOOKS_UP.items()}}
             self._converter = ConverterConfig(settings, prefix, is_key=self._is_key, stored=True).converter()

@@ -8,7 +8,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Final
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, NewTopic, Producer, TopicPartition
-from ottla.connect.api.connector_settings import OFFSETS_TOPIC
+from ottla.connect.api.connector_settings import OFFSETS_STORAGE_TOPIC, OFFSETS_TOPIC
 from ottla.connect.api.errors import PermanentError
 from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.tasks.offsets import partition_key, read_offset_record
@@ -28,7 +28,7 @@ Entry = dict[str, Any]
 
 def own_offsets_topic(config: Values, workers_topic: str) -> str | None:
     """Return the topic that a source names, unless that is the worker's."""
-    topic: str = config[OFFSETS_TOPIC].strip()
+    topic: str = config[OFFSETS_STORAGE_TOPIC].strip()
     return None if topic in ("", workers_topic) else topic
 
 

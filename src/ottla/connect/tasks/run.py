@@ -9,6 +9,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 from msgspec.structs import replace
 
+from ottla.connect.api.connector_settings import ERRORS_RETRY_DELAY_MAX_MS, ERRORS_RETRY_TIMEOUT
 from ottla.connect.api.context import WaitKind
 from ottla.connect.api.errors import RetriableError
 from ottla.connect.api.records import SourceOffset, SourcePartition
@@ -152,7 +153,7 @@ class Run:
 
     async def convert(self, function: Callable[[], T]) -> T:
         """Call the pipeline, and again during an outage, until ``errors.retry.timeout``."""
-        timeout_ms = self.config.values["errors.retry.timeout"]
+        timeout_ms = self.config.values[ERRORS_RETRY_TIMEOUT]
         return await self._retry(function, is_retriable, math.inf if timeout_ms < 0 else timeout_ms / 1000, True)
 
     async def wait_for_kafka(self, pending: "asyncio.Future[T]", each_second: Callable[[], Awaitable[None]]) -> None:
@@ -176,7 +177,7 @@ class Run:
         loop = asyncio.get_running_loop()
         deadline, reported = loop.time() + seconds, len(self.policy.dead_letters)
         skipped = self.policy.skipped
-        backoff = Backoff(RETRY_SECONDS, max(self.config.values["errors.retry.delay.max.ms"] / 1000, IDLE_SECONDS))
+        backoff = Backoff(RETRY_SECONDS, max(self.config.values[ERRORS_RETRY_DELAY_MAX_MS] / 1000, IDLE_SECONDS))
         while True:
             try:
                 result = await self.thread.call(function)

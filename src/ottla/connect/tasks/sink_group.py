@@ -9,6 +9,7 @@ import re
 from collections.abc import Collection, Iterable
 
 from ottla.client import Admin, Consumer, ErrorCode, KafkaError, TopicPartition
+from ottla.connect.api.connector_settings import TOPICS, TOPICS_REGEX
 from ottla.connect.tasks.contexts import SinkTaskContext
 from ottla.connect.tasks.run import Run
 from ottla.connect.tasks.sink_offsets import Commit, SinkOffsets
@@ -28,8 +29,8 @@ class Subscription:
         """Says for which topics, or for which pattern, nothing exists."""
         self._admin = admin
         self._context = context
-        self._topics = frozenset(run.config.values["topics"])
-        self._pattern = re.compile(run.config.values["topics.regex"])
+        self._topics = frozenset(run.config.values[TOPICS])
+        self._pattern = re.compile(run.config.values[TOPICS_REGEX])
         self._topic_ids: dict[str, object] = {}
 
     async def refresh(self) -> tuple[set[TopicPartition], set[str]]:

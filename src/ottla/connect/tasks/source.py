@@ -18,6 +18,7 @@ from msgspec import Struct
 
 from ottla.client import Admin, Producer, ProducerRecord, Receipt
 from ottla.connect.api.connector import SourceConnector, SourceTask
+from ottla.connect.api.connector_settings import TRANSACTION_BOUNDARY, TRANSACTION_BOUNDARY_INTERVAL_MS
 from ottla.connect.api.errors import PermanentError
 from ottla.connect.api.records import SourceOffset, SourcePartition, SourceRecord
 from ottla.connect.tasks.background import BackgroundWrite
@@ -56,7 +57,7 @@ async def run_source(run: Run) -> None:
     """Work until the run is to stop. Raises what goes wrong."""
     given, values = run.specification, run.config.values
     connector = cast(SourceConnector, run.config.connector)
-    open_ms = values["transaction.boundary.interval.ms"] if values["transaction.boundary"] == "interval" else 0
+    open_ms = values[TRANSACTION_BOUNDARY_INTERVAL_MS] if values[TRANSACTION_BOUNDARY] == "interval" else 0
     producer = Producer.from_config(
         producer_settings(run.clients.producer, open_ms),
         dialect="java",
@@ -231,7 +232,7 @@ class _Transactions:
 
     def __init__(self, run: Run, producer: Producer, task: SourceTask) -> None:
         self._run, self._producer = run, producer
-        self._boundary: str = run.config.values["transaction.boundary"]
+        self._boundary: str = run.config.values[TRANSACTION_BOUNDARY]
         self._creation = TopicCreation(run.config, run.clients.admin)
         self._keeps_receipts = getattr(type(task), "acknowledged", None) not in (None, SourceTask.acknowledged)
         self._open: _Commit | None = None
@@ -262,7 +263,7 @@ class _Transactions:
         if self._open is None:
             await self._producer.begin_transaction()
             self._open = _Commit()
-            interval_ms = self._run.config.values["transaction.boundary.interval.ms"]
+            interval_ms = self._run.config.values[TRANSACTION_BOUNDARY_INTERVAL_MS]
             self._deadline = asyncio.get_running_loop().time() + interval_ms / 1000
         if self._keeps_receipts:
             for outgoing in batch.records:

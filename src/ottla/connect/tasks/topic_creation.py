@@ -7,6 +7,10 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import Any, Protocol, runtime_checkable
 
 from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError, NewTopic
+from ottla.connect.api.connector_settings import (
+    ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
+    ERRORS_DEADLETTERQUEUE_TOPIC_REPLICATION_FACTOR,
+)
 from ottla.connect.api.records import SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.config.topic_groups import TopicGroup
@@ -35,8 +39,8 @@ class TopicCreation:
         self._values = config.values
         self._groups = config.topic_groups
         self._capturing = config.connector if isinstance(config.connector, _Capturing) else None
-        self._dead_letter_topic = config.values["errors.deadletterqueue.topic.name"].strip()
-        self._dead_letter_replicas = config.values["errors.deadletterqueue.topic.replication.factor"]
+        self._dead_letter_topic = config.values[ERRORS_DEADLETTERQUEUE_TOPIC_NAME].strip()
+        self._dead_letter_replicas = config.values[ERRORS_DEADLETTERQUEUE_TOPIC_REPLICATION_FACTOR]
         self._known: dict[str, Keys] = {}
         self._compacted_again: set[str] = set()
 

@@ -49,7 +49,7 @@ class Cast(PartTransform):
     """Casts fields, or the whole key or value, to primitive types. Numbers that are too large wrap, as in Java."""
 
     settings = Definition(
-        Setting(
+        SPEC := Setting(
             "spec",
             Type.LIST,
             f"Pairs such as `id:int64`, or one type for the whole value. The types are {', '.join(_TARGETS)}.",
@@ -60,7 +60,7 @@ class Cast(PartTransform):
     )
 
     def compile(self, schema: DataType | None) -> Compiled:
-        casts = _casts(self.config["spec"])
+        casts = _casts(self.config[self.SPEC])
         if kind := casts.get(""):
             whole = schema and replace(
                 _cast_type(schema, kind),
@@ -140,24 +140,28 @@ class TimestampConverter(PartTransform):
     """Converts between strings, Unix times, dates, times and timestamps, in UTC."""
 
     settings = Definition(
-        Setting("target.type", Type.STRING, "The new type.", required=True, choices=tuple(_TIMESTAMP_KINDS)),
-        Setting("field", Type.STRING, "The field; by default the whole key or value."),
-        Setting("format", Type.STRING, "A pattern of Java's `SimpleDateFormat`.", validator=SimpleDateFormat),
-        Setting("unix.precision", Type.STRING, "The unit of Unix times.", "milliseconds", choices=tuple(_NANOSECONDS)),
+        TARGET_TYPE := Setting(
+            "target.type", Type.STRING, "The new type.", required=True, choices=tuple(_TIMESTAMP_KINDS)
+        ),
+        FIELD := Setting("field", Type.STRING, "The field; by default the whole key or value."),
+        FORMAT := Setting("format", Type.STRING, "A pattern of Java's `SimpleDateFormat`.", validator=SimpleDateFormat),
+        UNIX_PRECISION := Setting(
+            "unix.precision", Type.STRING, "The unit of Unix times.", "milliseconds", choices=tuple(_NANOSECONDS)
+        ),
         REPLACE_NULL,
     )
     skips_null = False
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        self._target = _TIMESTAMP_KINDS[config["target.type"]]
-        self._format = SimpleDateFormat(text(config, "format"))
-        self._unit = _NANOSECONDS[config["unix.precision"]]
+        self._target = _TIMESTAMP_KINDS[config[self.TARGET_TYPE]]
+        self._format = SimpleDateFormat(text(config, self.FORMAT))
+        self._unit = _NANOSECONDS[config[self.UNIX_PRECISION]]
         if self._target == "string" and not self._format.pattern:
-            raise config.error("format", "this setting is missing: target.type=string needs it")
+            raise config.error(self.FORMAT, "this setting is missing: target.type=string needs it")
 
     def compile(self, schema: DataType | None) -> Compiled:
-        if not (name := text(self.config, "field")):
+        if not (name := text(self.config, self.FIELD)):
             return schema and DataType(self._target, schema.optional), nullable(self._conversion(schema))
         read = self.reader(schema)
         if schema is None:

@@ -14,8 +14,8 @@ from ottla.formats.types.renaming import renamed
 
 _CASES: Final = ("LOWER_HYPHEN", "LOWER_UNDERSCORE", "LOWER_CAMEL", "UPPER_CAMEL", "UPPER_UNDERSCORE")
 _CASE_SETTINGS: Final = Definition(
-    Setting("from", Type.STRING, "The case of the old names.", required=True, choices=_CASES),
-    Setting("to", Type.STRING, "The case of the new names.", required=True, choices=_CASES),
+    FROM := Setting("from", Type.STRING, "The case of the old names.", required=True, choices=_CASES),
+    TO := Setting("to", Type.STRING, "The case of the new names.", required=True, choices=_CASES),
 )
 _SEPARATORS: Final = {"HYPHEN": "-", "UNDERSCORE": "_", "CAMEL": ""}
 
@@ -34,7 +34,7 @@ def _recased(name: str, source: str, target: str) -> str:
 
 
 def _renamer(config: Values) -> Callable[[str], str]:
-    return lru_cache(CACHE_SIZE)(partial(_recased, source=config["from"], target=config["to"]))
+    return lru_cache(CACHE_SIZE)(partial(_recased, source=config[FROM], target=config[TO]))
 
 
 class ChangeTopicCase(Transform):
@@ -71,12 +71,16 @@ class ToJSON(PartTransform):
     """Replaces the key or value by its JSON."""
 
     settings = Definition(
-        Setting("output.schema.type", Type.STRING, "The type of the JSON.", "STRING", choices=("STRING", "BYTES")),
-        Setting("schemas.enable", Type.BOOLEAN, "Whether the JSON is an envelope with the schema.", default=False),
+        OUTPUT_SCHEMA_TYPE := Setting(
+            "output.schema.type", Type.STRING, "The type of the JSON.", "STRING", choices=("STRING", "BYTES")
+        ),
+        SCHEMAS_ENABLE := Setting(
+            "schemas.enable", Type.BOOLEAN, "Whether the JSON is an envelope with the schema.", default=False
+        ),
     )
 
     def compile(self, schema: DataType | None) -> Compiled:
-        write = partial(JsonCodec(schemas=self.config["schemas.enable"]).to_bytes, "", schema=schema)
-        if self.config["output.schema.type"] == "BYTES":
+        write = partial(JsonCodec(schemas=self.config[self.SCHEMAS_ENABLE]).to_bytes, "", schema=schema)
+        if self.config[self.OUTPUT_SCHEMA_TYPE] == "BYTES":
             return DataType("bytes", optional=True), write
         return DataType("string", optional=True), lambda value: (write(value) or b"").decode()

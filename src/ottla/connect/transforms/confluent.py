@@ -20,7 +20,7 @@ class Drop(PartTransform):
     """Sets the key or the value to null."""
 
     settings = Definition(
-        Setting(
+        SCHEMA_BEHAVIOR := Setting(
             "schema.behavior",
             Type.STRING,
             "Whether the schema is removed, kept, required to be optional, or made optional.",
@@ -31,7 +31,7 @@ class Drop(PartTransform):
     skips_null = False
 
     def compile(self, schema: DataType | None) -> Compiled:
-        behavior = self.config["schema.behavior"]
+        behavior = self.config[self.SCHEMA_BEHAVIOR]
         if schema is None or behavior == "nullify":
             return None, lambda _: None
         if behavior == "validate" and not schema.optional:
@@ -43,24 +43,28 @@ class ExtractTopic(PartTransform):
     """Takes the topic from the key, the value or one of their fields. `ExtractTopic$Header` takes it from a header."""
 
     settings = Definition(
-        Setting("field", Type.STRING, "The field or the header; by default the whole key or value."),
-        Setting("field.format", Type.STRING, "How `field` is read.", default="PLAIN", choices=("PLAIN", "JSON_PATH")),
-        Setting("skip.missing.or.null", Type.BOOLEAN, "Whether the topic stays if there is no new one.", default=False),
+        FIELD := Setting("field", Type.STRING, "The field or the header; by default the whole key or value."),
+        FIELD_FORMAT := Setting(
+            "field.format", Type.STRING, "How `field` is read.", default="PLAIN", choices=("PLAIN", "JSON_PATH")
+        ),
+        SKIP_MISSING_OR_NULL := Setting(
+            "skip.missing.or.null", Type.BOOLEAN, "Whether the topic stays if there is no new one.", default=False
+        ),
     )
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        self._field = text(config, "field")
+        self._field = text(config, self.FIELD)
         self._select: Select | None = None
-        if config["field.format"] == "JSON_PATH":
+        if config[self.FIELD_FORMAT] == "JSON_PATH":
             try:
                 self._select = json_path(self._field)
             except ValueError as error:
-                raise config.error("field", str(error)) from None
+                raise config.error(self.FIELD, str(error)) from None
 
     def __call__(self, record: Record) -> Record:
         topic = self.topic(record)
-        if topic is None and self.config["skip.missing.or.null"]:
+        if topic is None and self.config[self.SKIP_MISSING_OR_NULL]:
             return record
         if topic is None or isinstance(topic, dict | list):
             raise ValueError(f"{self._field or 'the data'} is {'missing or null' if topic is None else 'not a scalar'}")
@@ -85,7 +89,7 @@ class ExtractTopicFromHeader(ExtractTopic):
     def __init__(self, config: Values) -> None:
         super().__init__(config)
         if not self._field:
-            raise config.error("field", "this setting is missing")
+            raise config.error(self.FIELD, "this setting is missing")
 
     def topic(self, record: Record) -> Any:
         headers = {header.name: header.value for header in record.headers}
@@ -97,9 +101,13 @@ class Filter(PartTransform):
     """Keeps or drops the records for which a JSON path finds something."""
 
     settings = Definition(
-        Setting("filter.condition", Type.STRING, "Such as `$[?(@.price > 10)]`.", required=True, validator=json_path),
-        Setting("filter.type", Type.STRING, "What happens to them.", required=True, choices=("include", "exclude")),
-        Setting(
+        FILTER_CONDITION := Setting(
+            "filter.condition", Type.STRING, "Such as `$[?(@.price > 10)]`.", required=True, validator=json_path
+        ),
+        FILTER_TYPE := Setting(
+            "filter.type", Type.STRING, "What happens to them.", required=True, choices=("include", "exclude")
+        ),
+        MISSING_OR_NULL_BEHAVIOR := Setting(
             "missing.or.null.behavior",
             Type.STRING,
             "What happens if the key or value is null, or lacks the field before the filter.",
@@ -110,15 +118,15 @@ class Filter(PartTransform):
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        condition = text(config, "filter.condition")
+        condition = text(config, self.FILTER_CONDITION)
         self._select = json_path(condition)
         self._subject = json_path(condition.partition("[?")[0].rstrip(". "))
 
     def __call__(self, record: Record) -> Record | None:
         value, _ = self.part(record)
         if any(subject is not None for subject in self._subject(value)):
-            return record if bool(self._select(value)) == (self.config["filter.type"] == "include") else None
-        if (behavior := self.config["missing.or.null.behavior"]) == "fail":
+            return record if bool(self._select(value)) == (self.config[self.FILTER_TYPE] == "include") else None
+        if (behavior := self.config[self.MISSING_OR_NULL_BEHAVIOR]) == "fail":
             raise ValueError("the data for filter.condition is missing or null: see missing.or.null.behavior")
         return record if behavior == "include" else None
 
@@ -130,17 +138,23 @@ class MessageTimestampRouter(Transform):
     """Adds a date from a string field of the value to the topic."""
 
     settings = Definition(
-        Setting("message.timestamp.keys", Type.LIST, "The fields; the first that is not null is used.", required=True),
-        Setting("message.timestamp.format", Type.STRING, "Their pattern.", "yyyy.MM.dd", validator=SimpleDateFormat),
-        Setting("topic.format", Type.STRING, "The new name.", default="${topic}-${timestamp}"),
-        Setting("topic.timestamp.format", Type.STRING, "The pattern in it.", "yyyy.MM.dd", validator=SimpleDateFormat),
+        MESSAGE_TIMESTAMP_KEYS := Setting(
+            "message.timestamp.keys", Type.LIST, "The fields; the first that is not null is used.", required=True
+        ),
+        MESSAGE_TIMESTAMP_FORMAT := Setting(
+            "message.timestamp.format", Type.STRING, "Their pattern.", "yyyy.MM.dd", validator=SimpleDateFormat
+        ),
+        TOPIC_FORMAT := Setting("topic.format", Type.STRING, "The new name.", default="${topic}-${timestamp}"),
+        TOPIC_TIMESTAMP_FORMAT := Setting(
+            "topic.timestamp.format", Type.STRING, "The pattern in it.", "yyyy.MM.dd", validator=SimpleDateFormat
+        ),
     )
 
     def __init__(self, config: Values) -> None:
-        self._names = config["message.timestamp.keys"]
-        self._template = text(config, "topic.format")
-        self._parse = SimpleDateFormat(text(config, "message.timestamp.format")).parse
-        self._format = SimpleDateFormat(text(config, "topic.timestamp.format")).format
+        self._names = config[self.MESSAGE_TIMESTAMP_KEYS]
+        self._template = text(config, self.TOPIC_FORMAT)
+        self._parse = SimpleDateFormat(text(config, self.MESSAGE_TIMESTAMP_FORMAT)).parse
+        self._format = SimpleDateFormat(text(config, self.TOPIC_TIMESTAMP_FORMAT)).format
         self._read = fields_reader(None, with_defaults=False)
 
     def __call__(self, record: Record) -> Record:
@@ -155,11 +169,13 @@ class TombstoneHandler(Transform):
     """Drops the records whose value is null, or fails on them."""
 
     settings = Definition(
-        Setting("behavior", Type.STRING, "`warn` also logs them.", default="warn", choices=("ignore", "warn", "fail"))
+        BEHAVIOR := Setting(
+            "behavior", Type.STRING, "`warn` also logs them.", default="warn", choices=("ignore", "warn", "fail")
+        )
     )
 
     def __init__(self, config: Values) -> None:
-        self._behavior = config["behavior"]
+        self._behavior = config[self.BEHAVIOR]
 
     def __call__(self, record: Record) -> Record | None:
         if record.value is not None:

@@ -27,27 +27,29 @@ class InsertField(PartTransform):
     """Adds fields with the record's topic, partition, offset or timestamp, or with a constant."""
 
     settings = Definition(
-        Setting("topic.field", Type.STRING, f"The field for the topic. {_REQUIRED}"),
-        Setting("partition.field", Type.STRING, "The field for the partition."),
-        Setting("offset.field", Type.STRING, "The field for the offset; only in sinks."),
-        Setting("timestamp.field", Type.STRING, "The field for the timestamp."),
-        Setting("static.field", Type.STRING, "The field for `static.value`."),
-        Setting("static.value", Type.STRING, "A constant string."),
+        TOPIC_FIELD := Setting("topic.field", Type.STRING, f"The field for the topic. {_REQUIRED}"),
+        PARTITION_FIELD := Setting("partition.field", Type.STRING, "The field for the partition."),
+        OFFSET_FIELD := Setting("offset.field", Type.STRING, "The field for the offset; only in sinks."),
+        TIMESTAMP_FIELD := Setting("timestamp.field", Type.STRING, "The field for the timestamp."),
+        STATIC_FIELD := Setting("static.field", Type.STRING, "The field for `static.value`."),
+        STATIC_VALUE := Setting("static.value", Type.STRING, "A constant string."),
         REPLACE_NULL,
     )
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
+        settings = (self.TOPIC_FIELD, self.PARTITION_FIELD, self.OFFSET_FIELD, self.TIMESTAMP_FIELD, self.STATIC_FIELD)
+        names = {setting.name.removesuffix(".field"): text(config, setting) for setting in settings}
         self._fields = {
             source: Field(name[:-1] if name[-1] in "?!" else name, DataType(kind, optional=name[-1] != "!"))
             for source, kind in _INSERTED.items()
-            if (name := text(config, f"{source}.field"))
+            if (name := names[source])
         }
-        self._constant = text(config, "static.value")
+        self._constant = text(config, self.STATIC_VALUE)
         if not self._fields:
-            raise config.error("static.field", "set at least one of the settings that end with .field")
-        if "static" in self._fields and "static.value" not in config:
-            raise config.error("static.value", "this setting is missing")
+            raise config.error(self.STATIC_FIELD, "set at least one of the settings that end with .field")
+        if "static" in self._fields and self.STATIC_VALUE not in config:
+            raise config.error(self.STATIC_VALUE, "this setting is missing")
 
     def __call__(self, record: Record) -> Record:
         value, schema = self.part(record)
@@ -87,15 +89,15 @@ class ReplaceField(PartTransform):
     """Removes and renames fields."""
 
     settings = Definition(
-        Setting("exclude", Type.LIST, "The fields to remove.", default=(), aliases=("blacklist",)),
-        Setting("include", Type.LIST, "The only fields to keep.", default=(), aliases=("whitelist",)),
-        Setting("renames", Type.LIST, "Pairs of names, such as `old:new`.", default=(), validator=_renames),
+        EXCLUDE := Setting("exclude", Type.LIST, "The fields to remove.", default=(), aliases=("blacklist",)),
+        INCLUDE := Setting("include", Type.LIST, "The only fields to keep.", default=(), aliases=("whitelist",)),
+        RENAMES := Setting("renames", Type.LIST, "Pairs of names, such as `old:new`.", default=(), validator=_renames),
         REPLACE_NULL,
     )
 
     def compile(self, schema: DataType | None) -> Compiled:
-        read, renames = self.reader(schema), _renames(self.config["renames"])
-        excluded, included = frozenset(self.config["exclude"]), frozenset(self.config["include"])
+        read, renames = self.reader(schema), _renames(self.config[self.RENAMES])
+        excluded, included = frozenset(self.config[self.EXCLUDE]), frozenset(self.config[self.INCLUDE])
 
         def is_kept(name: str) -> bool:
             return name not in excluded and (not included or name in included)
@@ -132,13 +134,13 @@ class MaskField(PartTransform):
     """Replaces the values of fields by zero, false, an empty value or a constant. Null stays null."""
 
     settings = Definition(
-        Setting("fields", Type.LIST, "The fields to mask.", required=True),
-        Setting("replacement", Type.STRING, "The constant, for strings and numbers."),
+        FIELDS := Setting("fields", Type.LIST, "The fields to mask.", required=True),
+        REPLACEMENT := Setting("replacement", Type.STRING, "The constant, for strings and numbers."),
         REPLACE_NULL,
     )
 
     def compile(self, schema: DataType | None) -> Compiled:
-        read, names = self.reader(schema), self.config["fields"]
+        read, names = self.reader(schema), self.config[self.FIELDS]
         if schema is None:
             return None, on_fields(read, dict.fromkeys(names, lambda value: self._mask(_type_of(value))))
         masked = [field for field in schema.fields if field.name in names]
@@ -148,7 +150,7 @@ class MaskField(PartTransform):
         return lambda _: self._mask(data_type)
 
     def _mask(self, data_type: DataType) -> Any:
-        kind, replacement = data_type.kind, text(self.config, "replacement")
+        kind, replacement = data_type.kind, text(self.config, self.REPLACEMENT)
         if kind == "decimal":
             number, scale = to_decimal(replacement or 0), data_type.scale
             return number if scale is None else from_unscaled(to_unscaled(number, scale), scale)
@@ -175,13 +177,15 @@ def _type_of(value: Any) -> DataType:
 class ValueToKey(PartTransform):
     """Replaces the key by a struct with some fields of the value."""
 
-    settings = Definition(Setting("fields", Type.LIST, "The fields of the new key.", required=True), REPLACE_NULL)
+    settings = Definition(
+        FIELDS := Setting("fields", Type.LIST, "The fields of the new key.", required=True), REPLACE_NULL
+    )
 
     def __call__(self, record: Record) -> Record:
         schema, read = self.compiled(record.value_schema)
         fields = read(record.value)
-        return replace(record, key={name: fields.get(name) for name in self.config["fields"]}, key_schema=schema)
+        return replace(record, key={name: fields.get(name) for name in self.config[self.FIELDS]}, key_schema=schema)
 
     def compile(self, schema: DataType | None) -> Compiled:
-        read, names = self.reader(schema), dict.fromkeys(self.config["fields"])
+        read, names = self.reader(schema), dict.fromkeys(self.config[self.FIELDS])
         return schema and struct_of((name, field_type(schema, name)) for name in names), read

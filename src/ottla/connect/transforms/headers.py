@@ -13,12 +13,14 @@ class InsertHeader(Transform):
     """Adds a header with a constant value."""
 
     settings = Definition(
-        Setting("header", Type.STRING, "The name of the header.", required=True),
-        Setting("value.literal", Type.STRING, "The value, which is parsed as by SimpleHeaderConverter.", required=True),
+        HEADER := Setting("header", Type.STRING, "The name of the header.", required=True),
+        VALUE_LITERAL := Setting(
+            "value.literal", Type.STRING, "The value, which is parsed as by SimpleHeaderConverter.", required=True
+        ),
     )
 
     def __init__(self, config: Values) -> None:
-        self._header = Header(text(config, "header"), *from_text(text(config, "value.literal")))
+        self._header = Header(text(config, self.HEADER), *from_text(text(config, self.VALUE_LITERAL)))
 
     def __call__(self, record: Record) -> Record:
         return replace(record, headers=(*record.headers, self._header))
@@ -27,10 +29,10 @@ class InsertHeader(Transform):
 class DropHeaders(Transform):
     """Removes headers."""
 
-    settings = Definition(Setting("headers", Type.LIST, "The names of the headers.", required=True))
+    settings = Definition(HEADERS := Setting("headers", Type.LIST, "The names of the headers.", required=True))
 
     def __init__(self, config: Values) -> None:
-        self._names = frozenset(config["headers"])
+        self._names = frozenset(config[self.HEADERS])
 
     def __call__(self, record: Record) -> Record:
         return replace(record, headers=tuple(header for header in record.headers if header.name not in self._names))
@@ -40,16 +42,18 @@ class HeaderFrom(PartTransform):
     """Copies or moves fields to headers."""
 
     settings = Definition(
-        Setting("fields", Type.LIST, "The fields.", required=True),
-        Setting("headers", Type.LIST, "The header for each field.", required=True),
-        Setting("operation", Type.STRING, "Whether the fields stay.", required=True, choices=("copy", "move")),
+        FIELDS := Setting("fields", Type.LIST, "The fields.", required=True),
+        HEADERS := Setting("headers", Type.LIST, "The header for each field.", required=True),
+        OPERATION := Setting(
+            "operation", Type.STRING, "Whether the fields stay.", required=True, choices=("copy", "move")
+        ),
         REPLACE_NULL,
     )
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        if len(config["fields"]) != len(config["headers"]):
-            raise config.error("headers", "it must have as many elements as fields")
+        if len(config[self.FIELDS]) != len(config[self.HEADERS]):
+            raise config.error(self.HEADERS, "it must have as many elements as fields")
 
     def __call__(self, record: Record) -> Record:
         value, schema = self.part(record)
@@ -58,8 +62,8 @@ class HeaderFrom(PartTransform):
         return replace(self.with_part(record, parts[0], schema), headers=(*record.headers, *parts[1]))
 
     def compile(self, schema: DataType | None) -> Compiled:
-        read, names, moves = self.reader(schema), self.config["fields"], self.config["operation"] == "move"
-        sources = list(zip(self.config["headers"], names, strict=True))
+        read, names, moves = self.reader(schema), self.config[self.FIELDS], self.config[self.OPERATION] == "move"
+        sources = list(zip(self.config[self.HEADERS], names, strict=True))
         types = {name: schema and field_type(schema, name) for name in names}
 
         def split(value: Any) -> tuple[Any, list[Header]]:

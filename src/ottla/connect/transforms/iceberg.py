@@ -25,7 +25,7 @@ class DebeziumTransform(Transform):
     """Replaces a change event by its row and the struct `_cdc`. A null stays null, whatever its field's default."""
 
     settings = Definition(
-        Setting(
+        CDC_TARGET_PATTERN := Setting(
             _PATTERN,
             Type.STRING,
             "The value of `_cdc.target`, in which `{db}` is the source's schema or else its database, and `{table}` "
@@ -34,7 +34,7 @@ class DebeziumTransform(Transform):
     )
 
     def __init__(self, config: Values) -> None:
-        self._pattern: str = (config[_PATTERN] or "").strip() or "{db}.{table}"
+        self._pattern: str = (config[self.CDC_TARGET_PATTERN] or "").strip() or "{db}.{table}"
         self._schema = lru_cache(CACHE_SIZE)(_row_schema)
 
     def __call__(self, record: Record) -> Record | None:

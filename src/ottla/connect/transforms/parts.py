@@ -63,7 +63,7 @@ class PartTransform(Transform):
 
     def reader(self, schema: DataType | None) -> Callable[[Any], Fields]:
         """Return ``fields_reader`` for a transform that has the setting ``REPLACE_NULL``."""
-        return fields_reader(schema, with_defaults=self.config[REPLACE_NULL.name])
+        return fields_reader(schema, with_defaults=self.config[REPLACE_NULL])
 
 
 def fields_reader(schema: DataType | None, *, with_defaults: bool) -> Callable[[Any], Fields]:
@@ -120,6 +120,6 @@ def on_fields(read: Callable[[Any], Fields], conversions: dict[str, Convert]) ->
     return convert_fields
 
 
-def text(config: Values, name: str) -> str:
+def text(config: Values, setting: Setting[str | None]) -> str:
     """Return a string setting without surrounding spaces, as Java reads it, or the empty string."""
-    return str(config[name] or "").strip()
+    return (config[setting] or "").strip()

@@ -22,12 +22,16 @@ class RegexRouter(Transform):
     """Renames the topics that match a regular expression."""
 
     settings = Definition(
-        Setting("regex", Type.STRING, "A Java regular expression for the whole name.", required=True, validator=Regex),
-        Setting("replacement", Type.STRING, "The new name, with `$1` or `${name}` for groups.", required=True),
+        REGEX := Setting(
+            "regex", Type.STRING, "A Java regular expression for the whole name.", required=True, validator=Regex
+        ),
+        REPLACEMENT := Setting(
+            "replacement", Type.STRING, "The new name, with `$1` or `${name}` for groups.", required=True
+        ),
     )
 
     def __init__(self, config: Values) -> None:
-        self._renamed = renamer(config, "regex", "replacement")
+        self._renamed = renamer(config, self.REGEX, self.REPLACEMENT)
 
     def __call__(self, record: Record) -> Record:
         topic = self._renamed(record.topic)
@@ -38,8 +42,8 @@ class TimestampRouter(Transform):
     """Adds the record's timestamp to its topic, for example to write a table or an index per day."""
 
     settings = Definition(
-        Setting("topic.format", Type.STRING, "The new name.", default="${topic}-${timestamp}"),
-        Setting(
+        TOPIC_FORMAT := Setting("topic.format", Type.STRING, "The new name.", default="${topic}-${timestamp}"),
+        TIMESTAMP_FORMAT := Setting(
             "timestamp.format",
             Type.STRING,
             "A pattern of Java's `SimpleDateFormat`, in UTC.",
@@ -49,8 +53,8 @@ class TimestampRouter(Transform):
     )
 
     def __init__(self, config: Values) -> None:
-        self._template = text(config, "topic.format")
-        self._format = SimpleDateFormat(text(config, "timestamp.format"))
+        self._template = text(config, self.TOPIC_FORMAT)
+        self._format = SimpleDateFormat(text(config, self.TIMESTAMP_FORMAT))
 
     def __call__(self, record: Record) -> Record:
         if record.timestamp_ms is None:
@@ -62,7 +66,9 @@ def with_dated_topic(record: Record, template: str, timestamp: str) -> Record:
     return replace(record, topic=template.replace("${topic}", record.topic).replace("${timestamp}", timestamp))
 
 
-def renamer(config: Values, regex_setting: str, replacement_setting: str) -> Callable[[str], str | None]:
+def renamer(
+    config: Values, regex_setting: Setting[str | None], replacement_setting: Setting[str | None]
+) -> Callable[[str], str | None]:
     """Return the function that gives the replacement for a name, or None unless the whole name matches."""
     regex = Regex(text(config, regex_setting))
     try:

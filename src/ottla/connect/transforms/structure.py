@@ -37,8 +37,8 @@ class ExtractField(PartTransform):
     """Replaces the key or value by one of its fields."""
 
     settings = Definition(
-        Setting("field", Type.STRING, "The field.", required=True),
-        Setting(
+        FIELD := Setting("field", Type.STRING, "The field.", required=True),
+        FIELD_SYNTAX_VERSION := Setting(
             "field.syntax.version",
             Type.STRING,
             "With `V2`, `field` is a path such as `a.b`, and a name that has dots is in backticks.",
@@ -51,16 +51,16 @@ class ExtractField(PartTransform):
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        field = text(config, "field")
+        field = text(config, self.FIELD)
         try:
-            self._path = field_path(field) if config["field.syntax.version"] == "V2" else [field]
+            self._path = field_path(field) if config[self.FIELD_SYNTAX_VERSION] == "V2" else [field]
         except ValueError as error:
-            raise config.error("field", str(error)) from None
+            raise config.error(self.FIELD, str(error)) from None
 
     def compile(self, schema: DataType | None) -> Compiled:
         steps = []
         for remaining, name in zip(range(len(self._path), 0, -1), self._path, strict=True):
-            steps.append((fields_reader(schema, with_defaults=remaining > 1 or self.config[REPLACE_NULL.name]), name))
+            steps.append((fields_reader(schema, with_defaults=remaining > 1 or self.config[REPLACE_NULL]), name))
             schema = schema and field_type(schema, name)
 
         def extract(value: Any) -> Any:
@@ -74,11 +74,11 @@ class ExtractField(PartTransform):
 class HoistField(PartTransform):
     """Wraps the key or value in a struct with one field."""
 
-    settings = Definition(Setting("field", Type.STRING, "The name of the field.", required=True))
+    settings = Definition(FIELD := Setting("field", Type.STRING, "The name of the field.", required=True))
     skips_null = False
 
     def compile(self, schema: DataType | None) -> Compiled:
-        name = text(self.config, "field")
+        name = text(self.config, self.FIELD)
 
         def hoist(value: Any) -> Fields:
             if value is None and schema is not None and not schema.optional:
@@ -91,11 +91,13 @@ class HoistField(PartTransform):
 class Flatten(PartTransform):
     """Replaces nested structs by their fields, whose names are joined. Arrays stay as they are."""
 
-    settings = Definition(Setting("delimiter", Type.STRING, "The text between the names.", default="."), REPLACE_NULL)
+    settings = Definition(
+        DELIMITER := Setting("delimiter", Type.STRING, "The text between the names.", default="."), REPLACE_NULL
+    )
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        self._delimiter = text(config, "delimiter")
+        self._delimiter = text(config, self.DELIMITER)
 
     def compile(self, schema: DataType | None) -> Compiled:
         read = fields_reader(schema, with_defaults=False)
@@ -103,7 +105,7 @@ class Flatten(PartTransform):
             return None, lambda value: dict(self._flat_items(read(value), ""))
         leaves = list(self._leaves(schema, (), schema.optional, schema.default.value if schema.default else None))
 
-        with_defaults = self.config[REPLACE_NULL.name]
+        with_defaults = self.config[REPLACE_NULL]
 
         def flatten(value: Any) -> Fields:
             fields = read(value)
@@ -146,22 +148,22 @@ class SetSchemaMetadata(PartTransform):
     """Sets the name or the version of a struct's schema."""
 
     settings = Definition(
-        Setting("schema.name", Type.STRING, "The name."),
-        Setting("schema.version", Type.INT, "The version."),
+        SCHEMA_NAME := Setting("schema.name", Type.STRING, "The name."),
+        SCHEMA_VERSION := Setting("schema.version", Type.INT, "The version."),
         REPLACE_NULL,
     )
     skips_null = False
 
     def __init__(self, config: Values) -> None:
         super().__init__(config)
-        if not text(config, "schema.name") and "schema.version" not in config:
-            raise config.error("schema.name", "set it, or schema.version")
+        if not text(config, self.SCHEMA_NAME) and self.SCHEMA_VERSION not in config:
+            raise config.error(self.SCHEMA_NAME, "set it, or schema.version")
 
     def compile(self, schema: DataType | None) -> Compiled:
         if schema is None:
             return None, nullable(_without_schema)
-        name = text(self.config, "schema.name") or schema.name
-        version = schema.version if self.config["schema.version"] is None else self.config["schema.version"]
+        name = text(self.config, self.SCHEMA_NAME) or schema.name
+        version = schema.version if self.config[self.SCHEMA_VERSION] is None else self.config[self.SCHEMA_VERSION]
         return replace(schema, name=name, version=version), nullable(self.reader(schema))
 
 

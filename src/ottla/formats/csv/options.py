@@ -5,6 +5,9 @@ from typing import Literal, NamedTuple
 
 from msgspec import Struct
 
+DecimalMark = Literal[".", ","]
+DateOrder = Literal["dmy", "mdy"]
+
 
 class CsvFormat(Struct, frozen=True, kw_only=True):
     """What is ``None`` is detected from the input."""
@@ -14,8 +17,8 @@ class CsvFormat(Struct, frozen=True, kw_only=True):
     """The names of the columns of input without a header."""
     skip_lines: int | None = None
     encoding: str | None = None
-    decimal_mark: Literal[".", ","] | None = None
-    date_order: Literal["dmy", "mdy"] | None = None
+    decimal_mark: DecimalMark | None = None
+    date_order: DateOrder | None = None
 
 
 class Caller(NamedTuple):

@@ -25,20 +25,30 @@ from ottla.settings.setting import Setting, Type, group
 SETTINGS: Final = Definition(
     *group(
         "Records",
-        Setting("kafka.topic", Type.STRING, "The topic to write to.", required=True, importance="HIGH"),
-        Setting("max.interval", Type.LONG, "The longest random pause between two records of a task, in ms.", 500),
-        Setting("iterations", Type.INT, "How many records each task writes; below 1 there is no limit.", -1),
-        Setting("random.seed", Type.LONG, "Makes the records reproducible. Each task has its own sequence."),
+        KAFKA_TOPIC := Setting("kafka.topic", Type.STRING, "The topic to write to.", required=True, importance="HIGH"),
+        MAX_INTERVAL := Setting(
+            "max.interval", Type.LONG, "The longest random pause between two records of a task, in ms.", 500
+        ),
+        ITERATIONS := Setting(
+            "iterations", Type.INT, "How many records each task writes; below 1 there is no limit.", -1
+        ),
+        RANDOM_SEED := Setting(
+            "random.seed", Type.LONG, "Makes the records reproducible. Each task has its own sequence."
+        ),
     ),
     *group(
         "Schema",
-        Setting("quickstart", Type.STRING, "A built-in schema.", choices=tuple(QUICKSTARTS), importance="HIGH"),
-        Setting("schema.string", Type.STRING, "An Avro schema with `arg.properties`.", ""),
-        Setting("schema.filename", Type.STRING, "A file with such a schema.", ""),
-        Setting("schema.keyfield", Type.STRING, "The field that is the key; a quickstart has a default.", ""),
+        QUICKSTART := Setting(
+            "quickstart", Type.STRING, "A built-in schema.", choices=tuple(QUICKSTARTS), importance="HIGH"
+        ),
+        SCHEMA_STRING := Setting("schema.string", Type.STRING, "An Avro schema with `arg.properties`.", ""),
+        SCHEMA_FILENAME := Setting("schema.filename", Type.STRING, "A file with such a schema.", ""),
+        SCHEMA_KEYFIELD := Setting(
+            "schema.keyfield", Type.STRING, "The field that is the key; a quickstart has a default.", ""
+        ),
     ),
 )
-_SCHEMA_SOURCES: Final = ("quickstart", "schema.string", "schema.filename")
+_SCHEMA_SOURCES: Final = (QUICKSTART, SCHEMA_STRING, SCHEMA_FILENAME)
 _SCHEMA_BYTES_MAX: Final = 16 << 20
 _BATCH_RECORDS: Final = 1000
 _BATCH_BYTES: Final = 1 << 20
@@ -54,12 +64,14 @@ class DatagenConnector(SourceConnector):
     settings: ClassVar[Definition] = SETTINGS
 
     def check(self, config: Values) -> Iterator[ConfigError]:
-        given = [name for name in _SCHEMA_SOURCES if config[name]]
+        given = [source.name for source in _SCHEMA_SOURCES if config[source]]
         if len(given) != 1:
-            yield ConfigError(given[-1] if given else "quickstart", f"set exactly one of {', '.join(_SCHEMA_SOURCES)}")
-        elif config["quickstart"] or config["schema.string"]:
+            yield ConfigError(
+                given[-1] if given else "quickstart", f"set exactly one of {', '.join(map(str, _SCHEMA_SOURCES))}"
+            )
+        elif schema := QUICKSTARTS[name].schema if (name := config[QUICKSTART]) else config[SCHEMA_STRING]:
             try:
-                _model(config, given[0], config["schema.string"] or QUICKSTARTS[config["quickstart"]].schema)
+                _model(config, given[0], schema)
             except ConfigError as error:
                 yield error
 
@@ -68,31 +80,31 @@ class DatagenConnector(SourceConnector):
         return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        return [("schema.filename", config["schema.filename"])] if config["schema.filename"] else []
+        return [("schema.filename", config[SCHEMA_FILENAME])] if config[SCHEMA_FILENAME] else []
 
     def open(self, config: Values, context: SourceContext) -> "DatagenSource":
-        if quickstart := QUICKSTARTS.get(config["quickstart"]):
+        if quickstart := QUICKSTARTS.get(config[QUICKSTART] or ""):
             model = _model(config, "quickstart", quickstart.schema)
-            return DatagenSource(config, context, model, config["schema.keyfield"] or quickstart.key)
-        if config["schema.string"]:
-            model = _model(config, "schema.string", config["schema.string"])
+            return DatagenSource(config, context, model, config[SCHEMA_KEYFIELD] or quickstart.key)
+        if config[SCHEMA_STRING]:
+            model = _model(config, "schema.string", config[SCHEMA_STRING])
         else:
-            model = _model(config, "schema.filename", _read(config["schema.filename"], context))
-        return DatagenSource(config, context, model, config["schema.keyfield"])
+            model = _model(config, "schema.filename", _read(config[SCHEMA_FILENAME], context))
+        return DatagenSource(config, context, model, config[SCHEMA_KEYFIELD])
 
 
 class DatagenSource(SourceTask):
     """Draws records at random intervals."""
 
     def __init__(self, config: Values, context: SourceContext, model: Model, key: str) -> None:
-        self._topic: str = config["kafka.topic"]
-        self._interval_seconds: float = max(0, config["max.interval"]) / 1000
-        self._iterations: int = config["iterations"]
+        self._topic: str = config[KAFKA_TOPIC]
+        self._interval_seconds: float = max(0, config[MAX_INTERVAL]) / 1000
+        self._iterations: int = config[ITERATIONS]
         self._context = context
         self._model = model
         self._key = model.type.field(key)
         self._partition = {"task.id": context.task}
-        self._random = Random(None if config["random.seed"] is None else f"{config['random.seed']} {context.task}")
+        self._random = Random(None if config[RANDOM_SEED] is None else f"{config[RANDOM_SEED]} {context.task}")
         offset = context.offset(self._partition) or {}
         self._generation = int(offset.get("task.generation", 0))
         self._number = int(offset.get("current.iteration", 0))
@@ -145,7 +157,7 @@ def _model(config: Values, setting: str, schema: str) -> Model:
         model = compile_schema(schema)
     except ValueError as error:
         raise ConfigError(setting, str(error)) from None
-    if (key := config["schema.keyfield"]) and model.type.field(key) is None:
+    if (key := config[SCHEMA_KEYFIELD]) and model.type.field(key) is None:
         fields = ", ".join(field.name for field in model.type.fields)
         raise ConfigError("schema.keyfield", f"the schema has no field {key!r}; its fields are {fields}")
     return model

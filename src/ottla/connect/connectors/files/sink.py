@@ -20,7 +20,7 @@ from ottla.settings.definition import Definition, Values
 from ottla.settings.setting import Setting, Type, group
 
 SETTINGS: Final = Definition(
-    *group("File", Setting("file", Type.STRING, "The file to append to.", required=True, importance="HIGH"))
+    *group("File", FILE := Setting("file", Type.STRING, "The file to append to.", required=True, importance="HIGH"))
 )
 
 
@@ -34,14 +34,14 @@ class FileSinkConnector(SinkConnector):
         return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        return [("file", config["file"])] if "file" in config else []
+        return [("file", config[FILE])] if FILE in config else []
 
     def task_count(self, config: Values) -> int:
         del config
         return 1
 
     def open(self, config: Values, context: SinkContext) -> "FileSink":
-        return FileSink(Path(config["file"]), context.directories)
+        return FileSink(Path(config[FILE]), context.directories)
 
 
 class FileSink(SinkTask):

@@ -22,9 +22,11 @@ log = get_logger(__name__)
 SETTINGS: Final = Definition(
     *group(
         "File",
-        Setting("file", Type.STRING, "The file to read.", required=True, importance="HIGH"),
-        Setting("topic", Type.STRING, "The topic to write to.", required=True, importance="HIGH"),
-        Setting("batch.size", Type.LONG, "The maximum number of lines in a batch.", 2000, minimum=1, importance="LOW"),
+        FILE := Setting("file", Type.STRING, "The file to read.", required=True, importance="HIGH"),
+        TOPIC := Setting("topic", Type.STRING, "The topic to write to.", required=True, importance="HIGH"),
+        BATCH_SIZE := Setting(
+            "batch.size", Type.LONG, "The maximum number of lines in a batch.", 2000, minimum=1, importance="LOW"
+        ),
     )
 )
 BATCH_BYTES: Final = 1 << 20
@@ -43,7 +45,7 @@ class FileSourceConnector(SourceConnector):
         return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        return [("file", config["file"])] if "file" in config else []
+        return [("file", config[FILE])] if FILE in config else []
 
     def task_count(self, config: Values) -> int:
         del config
@@ -57,9 +59,9 @@ class FileSource(SourceTask):
     """Follows one file."""
 
     def __init__(self, config: Values, context: SourceContext) -> None:
-        self._name: str = config["file"]
-        self._topic: str = config["topic"]
-        self._records_max: int = config["batch.size"]
+        self._name: str = config[FILE]
+        self._topic: str = config[TOPIC]
+        self._records_max: int = config[BATCH_SIZE]
         self._context = context
         context.directories.resolve(self._name)
         offset = context.offset({"filename": self._name}) or {"position": 0}

@@ -3,7 +3,16 @@
 import math
 
 from ottla.connect.api import Values
-from ottla.connect.connectors.http.settings import parse_headers
+from ottla.connect.connectors.http.settings import (
+    OAUTH2_CLIENT_AUTH_MODE,
+    OAUTH2_CLIENT_HEADER_SEPARATOR,
+    OAUTH2_CLIENT_HEADERS,
+    OAUTH2_CLIENT_ID,
+    OAUTH2_CLIENT_SCOPE,
+    OAUTH2_CLIENT_SECRET,
+    OAUTH2_TOKEN_PROPERTY,
+    parse_headers,
+)
 from ottla.runtime.http_client import HttpClient, TransportError
 from ottla.runtime.token_grant import GrantSettings, TokenGrant
 
@@ -13,12 +22,12 @@ class Tokens:
 
     def __init__(self, config: Values, client: HttpClient) -> None:
         settings = GrantSettings(
-            client_id=config["oauth2.client.id"],
-            client_secret=config["oauth2.client.secret"],
-            scope=config["oauth2.client.scope"],
-            credentials_in_body=config["oauth2.client.auth.mode"] != "header",
-            headers=parse_headers(config["oauth2.client.headers"], config["oauth2.client.header.separator"]),
-            token_field=config["oauth2.token.property"],
+            client_id=config[OAUTH2_CLIENT_ID],
+            client_secret=config[OAUTH2_CLIENT_SECRET],
+            scope=config[OAUTH2_CLIENT_SCOPE],
+            credentials_in_body=config[OAUTH2_CLIENT_AUTH_MODE] != "header",
+            headers=parse_headers(config[OAUTH2_CLIENT_HEADERS], config[OAUTH2_CLIENT_HEADER_SEPARATOR]),
+            token_field=config[OAUTH2_TOKEN_PROPERTY],
             default_lifetime_seconds=math.inf,
         )
         self._grant = TokenGrant(client, settings)

@@ -9,14 +9,20 @@ from typing import Any, Final, Literal
 from ottla.client import NewTopic, RecordMetadata
 from ottla.client._internal import Kind, applicable, client_options
 from ottla.client.sync import Admin, Producer
-from ottla.connect.api import ConfigError, DataType, SinkContext, SinkRecord, Values
+from ottla.connect.api import ConfigError, DataType, Setting, SinkContext, SinkRecord, Values
+from ottla.connect.api.connector_settings import NAME, TOPICS, TOPICS_REGEX
+from ottla.connect.connectors.http import settings
+from ottla.connect.connectors.http.settings import ReportTopic
 from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.connect.converters.json_converter import JsonCodec
 from ottla.runtime.http_client import Response
 
 Outcome = Literal["result", "error"]
-_OUTCOMES: Final[tuple[Outcome, ...]] = ("result", "error")
-_CLIENTS: Final[tuple[Kind, ...]] = ("producer", "admin")
+_TOPICS: Final[Mapping[Outcome, ReportTopic]] = {"result": settings.RESULT_TOPIC, "error": settings.ERROR_TOPIC}
+_CLIENTS: Final[Mapping[Kind, Setting[dict[str, Any]]]] = {
+    "producer": settings.REPORTER_PRODUCER_FAMILY,
+    "admin": settings.REPORTER_ADMIN_FAMILY,
+}
 _STRING: Final = DataType("string", optional=True)
 _TEXT_BYTES_MAX: Final = 100_000
 """Of a body. Even with JSON's escapes, a report stays below the default size limit of a record."""
@@ -30,19 +36,18 @@ class Reporter:
         self._topics = report_topics(config)
         self._codecs = {
             (outcome, part): JsonCodec(
-                schemas=config[f"reporter.{outcome}.topic.{part}.format.schemas.enable"],
-                decimals_as_numbers=config[f"reporter.{outcome}.topic.{part}.format.decimal.format"] == "NUMERIC",
+                schemas=config[own.schemas], decimals_as_numbers=config[own.decimals] == "NUMERIC"
             )
             for outcome in self._topics
-            for part in ("key", "value")
+            for part, own in _TOPICS[outcome].parts.items()
         }
         self._receipts: list[Future[RecordMetadata]] = []
         with Admin.from_config(_client(config, "admin", context.kafka)) as admin:
             existing = {topic.name for topic in admin.list_topics()}
             missing = {name: outcome for outcome, name in self._topics.items() if name not in existing}
             for name, outcome in missing.items():
-                replicas = replication_factor(admin, config[f"reporter.{outcome}.topic.replication.factor"])
-                partitions = config[f"reporter.{outcome}.topic.partitions"]
+                replicas = replication_factor(admin, config[_TOPICS[outcome].replicas])
+                partitions = config[_TOPICS[outcome].partitions]
                 create_topics(admin, [NewTopic(name, partitions=partitions, replication_factor=replicas)])
         self._resources = ExitStack()
         producer = Producer.from_config(_client(config, "producer", context.kafka), dialect="java")
@@ -63,7 +68,10 @@ class Reporter:
             "url": url,
         }
         self._send(
-            "error", records, content if self._config["report.errors.as"] == "http_response" else message, details
+            "error",
+            records,
+            content if self._config[settings.REPORT_ERRORS_AS] == "http_response" else message,
+            details,
         )
 
     def invalid(self, record: SinkRecord, message: str) -> None:
@@ -101,7 +109,7 @@ class Reporter:
     def _serialize(self, outcome: Outcome, part: str, value: Any, schema: DataType | None) -> bytes | None:
         if value is None:
             return None
-        if isinstance(value, str | bytes) and self._config[f"reporter.{outcome}.topic.{part}.format"] == "string":
+        if isinstance(value, str | bytes) and self._config[_TOPICS[outcome].parts[part].format] == "string":
             return value.encode() if isinstance(value, str) else value
         return self._codecs[outcome, part].to_bytes(self._topics[outcome], value, schema)
 
@@ -110,13 +118,13 @@ def report_topics(config: Values) -> dict[Outcome, str]:
     """Return the topics to write. There are none unless some ``reporter.*`` setting is given."""
     if not any(name.startswith("reporter.") for name in config.keys):
         return {}
-    names = {outcome: config[f"reporter.{outcome}.topic.name"].strip() for outcome in _OUTCOMES}
-    return {outcome: name.replace("${connector}", config["name"]) for outcome, name in names.items() if name}
+    names = {outcome: config[_TOPICS[outcome].name].strip() for outcome in _TOPICS}
+    return {outcome: name.replace("${connector}", config[NAME]) for outcome, name in names.items() if name}
 
 
 def reporter_errors(config: Values) -> Iterator[ConfigError]:
     for outcome, topic in report_topics(config).items():
-        if topic in config["topics"] or re.fullmatch(config["topics.regex"], topic):
+        if topic in config[TOPICS] or re.fullmatch(config[TOPICS_REGEX], topic):
             yield ConfigError(f"reporter.{outcome}.topic.name", "the sink would consume its own reports")
     for kind in _CLIENTS:
         try:
@@ -126,16 +134,14 @@ def reporter_errors(config: Values) -> Iterator[ConfigError]:
 
 
 def reporter_files(config: Values) -> list[tuple[str, str]]:
-    given = {
-        f"reporter.{kind}.{name}": path for kind in _CLIENTS for name, path in config[f"reporter.{kind}.*"].items()
-    }
+    given = {f"reporter.{kind}.{name}": path for kind in _CLIENTS for name, path in config[_CLIENTS[kind]].items()}
     return [(name, path) for name, path in given.items() if name.endswith(".location")]
 
 
 def _client(config: Values, kind: Kind, worker_cluster: Mapping[str, Any]) -> dict[str, Any]:
-    own: dict[str, Any] = config[f"reporter.{kind}.*"]
+    own = config[_CLIENTS[kind]]
     # The worker's credentials must not reach a cluster that a connector names.
-    if servers := own.get("bootstrap.servers") or config["reporter.bootstrap.servers"]:
+    if servers := own.get("bootstrap.servers") or config[settings.REPORTER_BOOTSTRAP_SERVERS]:
         return {**own, "bootstrap.servers": servers}
     return applicable(worker_cluster, kind) | own
 

@@ -11,6 +11,7 @@ from urllib.parse import quote
 from msgspec import Struct
 
 from ottla.connect.api import ConfigError, DataType, SinkRecord, Values
+from ottla.connect.connectors.http import settings
 from ottla.connect.converters.json_converter import JsonCodec
 from ottla.formats.java.regex import Regex
 from ottla.formats.types.connect_text import to_text
@@ -71,15 +72,17 @@ class Requests:
         """Raises ``ConfigError``."""
         self._config = config
         try:
-            self.url = UrlTemplate(config["http.api.url"])
+            self.url = UrlTemplate(config[settings.HTTP_API_URL])
         except ValueError as error:
             raise ConfigError("http.api.url", str(error)) from None
         self._replacements = _replacements(config)
-        self._json = JsonCodec(schemas=False, decimals_as_numbers=config["json.decimal.format"] == "NUMERIC")
-        self._is_json = config["request.body.format"] == "json"
+        self._json = JsonCodec(schemas=False, decimals_as_numbers=config[settings.JSON_DECIMAL_FORMAT] == "NUMERIC")
+        self._is_json = config[settings.REQUEST_BODY_FORMAT] == "json"
         self.content_type = "application/json" if self._is_json else "text/plain; charset=UTF-8"
-        prefix, separator, suffix = (config[f"batch.{name}"] for name in ("prefix", "separator", "suffix"))
-        if self._is_json and config["batch.json.as.array"]:
+        prefix = config[settings.BATCH_PREFIX]
+        separator = config[settings.BATCH_SEPARATOR]
+        suffix = config[settings.BATCH_SUFFIX]
+        if self._is_json and config[settings.BATCH_JSON_AS_ARRAY]:
             if separator != ",":
                 config.warnings.append("batch.separator has no effect: batch.json.as.array is true")
                 separator = ","
@@ -93,7 +96,7 @@ class Requests:
         target = self.url.target(record)
         if record.value is None:
             return Part(record, target, "", None)
-        batch_key = _VARIABLE.sub(lambda match: _variable(match[1], record), self._config["batch.key.pattern"])
+        batch_key = _VARIABLE.sub(lambda match: _variable(match[1], record), self._config[settings.BATCH_KEY_PATTERN])
         return Part(record, target, batch_key, self._content(record))
 
     def batched(self, parts: Iterable[Part]) -> Iterator[Request]:
@@ -107,13 +110,13 @@ class Requests:
                 continue
             key = part.target, part.batch_key
             batches.setdefault(key, []).append(part)
-            if len(batches[key]) == self._config["batch.max.size"]:
+            if len(batches[key]) == self._config[settings.BATCH_MAX_SIZE]:
                 yield self._request(batches.pop(key))
         yield from map(self._request, batches.values())
 
     def _request(self, batch: list[Part]) -> Request:
         body = self._prefix + self._separator.join(part.content or b"" for part in batch) + self._suffix
-        return Request(self._config["request.method"], batch[0].target, body, [part.record for part in batch])
+        return Request(self._config[settings.REQUEST_METHOD], batch[0].target, body, [part.record for part in batch])
 
     def _content(self, record: SinkRecord) -> bytes:
         value = record.value
@@ -132,14 +135,14 @@ class _Variable(Struct, frozen=True):
 
 
 def _replacements(config: Values) -> list[tuple[Regex, list[str | int | _Variable]]]:
-    if not config["regex.patterns"]:
-        if config["regex.replacements"]:
+    if not config[settings.REGEX_PATTERNS]:
+        if config[settings.REGEX_REPLACEMENTS]:
             raise ConfigError("regex.replacements", "this setting needs regex.patterns")
         return []
-    separator = config["regex.separator"]
+    separator = config[settings.REGEX_SEPARATOR]
     patterns, texts = (
-        config[name].split(separator) if separator else [config[name]]
-        for name in ("regex.patterns", "regex.replacements")
+        text.split(separator) if separator else [text]
+        for text in (config[settings.REGEX_PATTERNS], config[settings.REGEX_REPLACEMENTS])
     )
     if len(patterns) != len(texts):
         raise ConfigError("regex.replacements", f"there are {len(texts)} replacements for {len(patterns)} patterns")

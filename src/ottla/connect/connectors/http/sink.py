@@ -5,8 +5,19 @@ from functools import partial
 from time import monotonic
 from typing import Final
 
-from ottla.connect.api import ConfigError, Remote, RetriableError, SinkConnector, SinkContext, SinkRecord, Values
+from ottla.connect.api import (
+    ConfigError,
+    Remote,
+    RetriableError,
+    Setting,
+    SinkConnector,
+    SinkContext,
+    SinkRecord,
+    Values,
+)
 from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector_settings import ERRORS_TOLERANCE
+from ottla.connect.connectors.http import settings
 from ottla.connect.connectors.http.oauth import Tokens
 from ottla.connect.connectors.http.reporter import Reporter, report_topics, reporter_errors, reporter_files
 from ottla.connect.connectors.http.requests import Part, Request, Requests
@@ -15,8 +26,8 @@ from ottla.connect.connectors.http_sinks.resumable import ResumableTask
 from ottla.runtime.http_client import Response, TransportError, basic_auth, parse_endpoint
 
 _CREDENTIALS: Final = {
-    "BASIC": ("connection.user",),
-    "OAUTH2": ("oauth2.token.url", "oauth2.client.id", "oauth2.client.secret"),
+    "BASIC": (settings.CONNECTION_USER,),
+    "OAUTH2": (settings.OAUTH2_TOKEN_URL, settings.OAUTH2_CLIENT_ID, settings.OAUTH2_CLIENT_SECRET),
 }
 _RECORD_FAULTS: Final = (400, 409, 413, 422)
 _URL_FAULTS: Final = (404, 410, 414)
@@ -34,39 +45,45 @@ class HttpSinkConnector(SinkConnector):
     def check(self, config: Values) -> Iterator[ConfigError]:
         yield from TRANSPORT.errors(config)
         yield from reporter_errors(config)
-        if "http.api.url" in config:
+        if settings.HTTP_API_URL in config:
             try:
                 Requests(config)
             except ConfigError as error:
                 yield error
-        parsers: dict[str, Callable[[str], object]] = {
-            "headers": partial(parse_headers, separator=config["header.separator"]),
-            "oauth2.client.headers": partial(parse_headers, separator=config["oauth2.client.header.separator"]),
-            "oauth2.token.url": parse_endpoint,
+        parsers: dict[Setting[str], Callable[[str], object]] = {
+            settings.HEADERS: partial(parse_headers, separator=config[settings.HEADER_SEPARATOR]),
+            settings.OAUTH2_CLIENT_HEADERS: partial(
+                parse_headers, separator=config[settings.OAUTH2_CLIENT_HEADER_SEPARATOR]
+            ),
+            settings.OAUTH2_TOKEN_URL: parse_endpoint,
         }
-        for name in filter(config.__getitem__, parsers):
+        for setting, parse in parsers.items():
             try:
-                parsers[name](config[name])
+                if config[setting]:
+                    parse(config[setting])
             except ValueError as error:
-                yield ConfigError(name, str(error))
-        for auth_type, names in _CREDENTIALS.items():
-            for name in names:
-                if config["auth.type"] == auth_type and not config[name]:
-                    yield ConfigError(name, f"auth.type={auth_type} needs this setting")
-                elif config["auth.type"] != auth_type and config[name]:
-                    config.warnings.append(f"{name} has no effect: auth.type is not {auth_type}")
+                yield ConfigError(setting.name, str(error))
+        for auth_type, credentials in _CREDENTIALS.items():
+            for setting in credentials:
+                if config[settings.AUTH_TYPE] == auth_type and not config[setting]:
+                    yield ConfigError(setting.name, f"auth.type={auth_type} needs this setting")
+                elif config[settings.AUTH_TYPE] != auth_type and config[setting]:
+                    config.warnings.append(f"{setting} has no effect: auth.type is not {auth_type}")
 
     def confine(self, config: Values) -> Iterator[Remote]:
         yield Remote.of_url("http.api.url", Requests(config).url.origin.url)
-        if config["oauth2.token.url"]:
-            yield Remote.of_url("oauth2.token.url", config["oauth2.token.url"])
+        if config[settings.OAUTH2_TOKEN_URL]:
+            yield Remote.of_url("oauth2.token.url", config[settings.OAUTH2_TOKEN_URL])
         yield from TRANSPORT.remotes(config)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
         return TRANSPORT.files(config) + reporter_files(config)
 
     def key_use(self, config: Values, topic: str) -> KeyUse:
-        templates = (config[name] for name in ("http.api.url", "regex.replacements", "batch.key.pattern"))
+        templates = (
+            config[setting]
+            for setting in (settings.HTTP_API_URL, settings.REGEX_REPLACEMENTS, settings.BATCH_KEY_PATTERN)
+        )
         return "used" if any("${key}" in template for template in templates) else "ignored"
 
     def open(self, config: Values, context: SinkContext) -> "HttpTask":
@@ -78,21 +95,26 @@ class HttpTask(ResumableTask[Request]):
 
     def __init__(self, config: Values, context: SinkContext) -> None:
         super().__init__(context)
-        self.records_max = config["batch.max.size"]
+        self.records_max = config[settings.BATCH_MAX_SIZE]
         self._config = config
         self._requests = Requests(config)
-        self._retried_codes = status_codes(config["retry.on.status.codes"])
+        self._retried_codes = status_codes(config[settings.RETRY_ON_STATUS_CODES])
         client = partial(
-            TRANSPORT.client, config=config, context=context, check_hostname=config["https.host.verifier.enabled"]
+            TRANSPORT.client,
+            config=config,
+            context=context,
+            check_hostname=config[settings.HTTPS_HOST_VERIFIER_ENABLED],
         )
         self._client = client(self._requests.url.origin)
         self._headers = {"Content-Type": self._requests.content_type}
-        self._headers |= parse_headers(config["headers"], config["header.separator"])
+        self._headers |= parse_headers(config[settings.HEADERS], config[settings.HEADER_SEPARATOR])
         self._tokens = None
-        if config["auth.type"] == "BASIC":
-            self._headers["Authorization"] = basic_auth(config["connection.user"], config["connection.password"])
-        elif config["auth.type"] == "OAUTH2":
-            self._tokens = Tokens(config, client(parse_endpoint(config["oauth2.token.url"])))
+        if config[settings.AUTH_TYPE] == "BASIC":
+            self._headers["Authorization"] = basic_auth(
+                config[settings.CONNECTION_USER], config[settings.CONNECTION_PASSWORD]
+            )
+        elif config[settings.AUTH_TYPE] == "OAUTH2":
+            self._tokens = Tokens(config, client(parse_endpoint(config[settings.OAUTH2_TOKEN_URL])))
         self._reporter = Reporter(config, context) if report_topics(config) else None
 
     def put(self, records: Sequence[SinkRecord]) -> None:
@@ -101,7 +123,7 @@ class HttpTask(ResumableTask[Request]):
         if self._reporter is not None:
             self._reporter.flush()
         # A crash repeats the requests since the last commit, so a put only grows while the server is fast.
-        batch_size, is_fast = self._config["batch.max.size"], monotonic() - started < _PUT_SECONDS
+        batch_size, is_fast = self._config[settings.BATCH_MAX_SIZE], monotonic() - started < _PUT_SECONDS
         batches = (self.records_max or 0) // batch_size
         self.records_max = batch_size * (min(2 * batches, _REQUESTS_PER_PUT_MAX) if is_fast else max(batches // 2, 1))
 
@@ -110,7 +132,10 @@ class HttpTask(ResumableTask[Request]):
 
     def step(self) -> None:
         request = self.pending[0]
-        may_retry, backoff_ms = self.retries < self._config["max.retries"], self._config["retry.backoff.ms"]
+        may_retry, backoff_ms = (
+            self.retries < self._config[settings.MAX_RETRIES],
+            self._config[settings.RETRY_BACKOFF_MS],
+        )
         try:
             response = self._send(request)
         except TransportError as error:
@@ -135,7 +160,7 @@ class HttpTask(ResumableTask[Request]):
             self._reporter.close()
 
     def _parts(self, records: Sequence[SinkRecord]) -> Iterator[Part]:
-        on_null = self._config["behavior.on.null.values"]
+        on_null = self._config[settings.BEHAVIOR_ON_NULL_VALUES]
         for record in records:
             if record.value is not None or on_null == "delete":
                 try:
@@ -172,13 +197,13 @@ class HttpTask(ResumableTask[Request]):
         self._skip_or_fail(request.records, error, is_bad_record=is_bad_record)
 
     def _skip_or_fail(self, records: Sequence[SinkRecord], error: Exception, *, is_bad_record: bool) -> None:
-        behavior = self._config["behavior.on.error"]
+        behavior = self._config[settings.BEHAVIOR_ON_ERROR]
         if behavior == "fail" and self._reporter is not None:
             self._reporter.flush()
         if behavior == "fail" and not is_bad_record:
             raise error
         for record in records:
-            if behavior == "fail" or self._config["errors.tolerance"] == "all":
+            if behavior == "fail" or self._config[ERRORS_TOLERANCE] == "all":
                 self.report(record, error)
             else:
                 self.context.dropped("behavior.on.error")

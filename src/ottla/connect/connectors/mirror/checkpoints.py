@@ -10,6 +10,7 @@ from ottla import client
 from ottla.client import ErrorCode, KafkaError, OffsetAndMetadata, TopicPartition
 from ottla.client.sync import Admin, Consumer
 from ottla.connect.api import SourceContext, SourceRecord, SourceTask, Values
+from ottla.connect.connectors.mirror import settings
 from ottla.connect.connectors.mirror.flow import Flow, MirrorConnector
 from ottla.connect.connectors.mirror.records import checkpoint, read_offset_sync
 from ottla.connect.connectors.mirror.source import BYTES
@@ -39,9 +40,9 @@ class MirrorCheckpoints(SourceTask):
         self._flow, self._context = flow, context
         self._source = clients.enter_context(Admin.from_config(flow.client("source", "admin")))
         self._target = clients.enter_context(Admin.from_config(flow.client("target", "admin")))
-        settings = flow.client(flow.syncs_side, "consumer") | {"auto.offset.reset": "earliest"}
-        settings.pop("group.id", None)
-        self._syncs = clients.enter_context(Consumer.from_config(settings, dialect="java"))
+        client = flow.client(flow.syncs_side, "consumer") | {"auto.offset.reset": "earliest"}
+        client.pop("group.id", None)
+        self._syncs = clients.enter_context(Consumer.from_config(client, dialect="java"))
         self._syncs_partition = TopicPartition(flow.syncs_topic, 0)
         self._syncs_end: int | None = None
         """Of the offset syncs when the task started. Before it, offsets would be translated too low."""
@@ -54,16 +55,19 @@ class MirrorCheckpoints(SourceTask):
             for partition, offset in context.offsets()
             if "upstream" in offset
         }
-        self._emission, self._group_sync = flow.timer("emit.checkpoints"), flow.timer("sync.group.offsets")
+        self._emission, self._group_sync = (
+            flow.timer(settings.EMIT_CHECKPOINTS),
+            flow.timer(settings.SYNC_GROUP_OFFSETS),
+        )
         self._synced: dict[str, set[TopicPartition]] = {}
         """The groups of the target that the last sync had offsets for."""
         self._keeper = OffsetKeeper()
         if self._emission.enabled and not context.dry_run:
-            flow.create_internal_topic(self._target, flow.checkpoints_topic, "checkpoints")
+            flow.create_internal_topic(self._target, flow.checkpoints_topic, settings.CHECKPOINTS_REPLICAS)
         self._clients = clients.pop_all()
 
     def poll(self) -> list[SourceRecord]:
-        if not self._flow.config["enabled"] or not self._read_syncs():
+        if not self._flow.config[settings.ENABLED] or not self._read_syncs():
             return []
         emits, commits = self._emission.is_due(), self._group_sync.is_due() and not self._context.dry_run
         records = []
@@ -110,7 +114,7 @@ class MirrorCheckpoints(SourceTask):
         return [
             name
             for name in names
-            if self._flow.matches("groups", name) and not self._flow.matches("groups.exclude", name)
+            if self._flow.matches(settings.GROUPS, name) and not self._flow.matches(settings.GROUPS_EXCLUDE, name)
         ]
 
     def _translate(self, group: str) -> dict[TopicPartition, tuple[int, OffsetAndMetadata]]:

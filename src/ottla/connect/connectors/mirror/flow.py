@@ -4,22 +4,29 @@ import math
 import re
 import time
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, ClassVar, Final, Literal
+from typing import Any, ClassVar, Final
 
 from ottla.client import NewTopic
 from ottla.client._internal import Kind, applicable, client_options, overridden
 from ottla.client.sync import Admin
-from ottla.connect.api import ConfigError, Definition, Remote, SourceConnector, Values
-from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS
+from ottla.connect.api import ConfigError, Definition, Remote, Setting, SourceConnector, Values
+from ottla.connect.connectors.mirror import settings
+from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS, Periodic, Side
 from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.formats.java.regex import Regex
 from ottla.model.internal_topics import is_status_topic
 
-Side = Literal["source", "target"]
 HEARTBEATS: Final = "heartbeats"
 _PLAIN_NAME: Final = re.compile(r"[A-Za-z0-9._-]+")
 _SIDES: Final[tuple[Side, ...]] = ("source", "target")
 _KINDS: Final[tuple[Kind, ...]] = ("consumer", "producer", "admin")
+_PATTERNS: Final = (
+    settings.TOPICS,
+    settings.TOPICS_EXCLUDE,
+    settings.GROUPS,
+    settings.GROUPS_EXCLUDE,
+    settings.CONFIG_PROPERTIES_EXCLUDE,
+)
 _COMPACTED: Final = {"cleanup.policy": "compact"}
 
 
@@ -28,23 +35,20 @@ class Flow:
 
     def __init__(self, config: Values, worker_cluster: Mapping[str, Any]) -> None:
         self.config = config
-        self.source_alias: str = config["source.cluster.alias"]
-        self.target_alias: str = config["target.cluster.alias"]
-        self.keeps_names = config["replication.policy.class"] == IDENTITY_POLICY
-        self.syncs_side: Side = config["offset-syncs.topic.location"]
-        self._separator: str = config["replication.policy.separator"]
+        self.source_alias = config[settings.SOURCE_CLUSTER_ALIAS]
+        self.target_alias = config[settings.TARGET_CLUSTER_ALIAS]
+        self.keeps_names = config[settings.REPLICATION_POLICY_CLASS] == IDENTITY_POLICY
+        self.syncs_side = config[settings.OFFSET_SYNCS_TOPIC_LOCATION]
+        self._separator = config[settings.REPLICATION_POLICY_SEPARATOR]
         self._worker_cluster = worker_cluster
-        self._patterns = {
-            name: [Regex(pattern) for pattern in config[name]]
-            for name in ("topics", "topics.exclude", "groups", "groups.exclude", "config.properties.exclude")
-        }
-        separator = self._separator if config["replication.policy.internal.topic.separator.enabled"] else "."
+        self._patterns = {setting: [Regex(pattern) for pattern in config[setting]] for setting in _PATTERNS}
+        separator = self._separator if config[settings.REPLICATION_POLICY_INTERNAL_TOPIC_SEPARATOR_ENABLED] else "."
         other_alias = self.target_alias if self.syncs_side == "source" else self.source_alias
         self.syncs_topic = separator.join(["mm2-offset-syncs", other_alias, "internal"])
         self.checkpoints_topic = separator.join([self.source_alias, "checkpoints", "internal"])
         self._internal_suffixes = f"{separator}internal", f"{separator}checkpoints{separator}internal"
 
-    def matches(self, setting: str, name: str) -> bool:
+    def matches(self, setting: Setting[tuple[str, ...]], name: str) -> bool:
         """Return True if a name matches one of a setting's regular expressions."""
         return any(pattern.fullmatch(name) for pattern in self._patterns[setting])
 
@@ -62,13 +66,15 @@ class Flow:
             or (topic.startswith("mm2") and topic.endswith(internal))
         ):
             return False
-        if is_heartbeats and self.config["heartbeats.replication.enabled"]:
+        if is_heartbeats and self.config[settings.HEARTBEATS_REPLICATION_ENABLED]:
             return True
-        return self.matches("topics", topic) and not self.matches("topics.exclude", topic)
+        return self.matches(settings.TOPICS, topic) and not self.matches(settings.TOPICS_EXCLUDE, topic)
 
     def named_topics(self, listed: Collection[str]) -> list[str]:
         """Return the patterns of ``topics`` that are plain names, and that match none of the ``listed`` topics."""
-        unmatched = [pattern.pattern for pattern in self._patterns["topics"] if not any(map(pattern.fullmatch, listed))]
+        unmatched = [
+            pattern.pattern for pattern in self._patterns[settings.TOPICS] if not any(map(pattern.fullmatch, listed))
+        ]
         names = [pattern.replace(r"\.", ".") for pattern in unmatched]
         return [name for name in names if _PLAIN_NAME.fullmatch(name) and self.mirrors(name)]
 
@@ -80,19 +86,21 @@ class Flow:
 
     def client(self, side: Side, kind: Kind) -> dict[str, Any]:
         """Return the settings of a client. The more specific prefix wins."""
-        cluster: Mapping[str, Any] = self.config[f"{side}.cluster.*"]
+        cluster: Mapping[str, Any] = self.config[
+            settings.SOURCE_CLUSTER_FAMILY if side == "source" else settings.TARGET_CLUSTER_FAMILY
+        ]
         if side == "target" and "bootstrap.servers" not in cluster:
             cluster = overridden(self._worker_cluster, cluster)
-        return overridden(applicable(cluster, kind), self.config[f"{kind}.*"], self.config[f"{side}.{kind}.*"])
+        common = self.config[settings.CLIENTS["", kind]]
+        return overridden(applicable(cluster, kind), common, self.config[settings.CLIENTS[side, kind]])
 
-    def timer(self, name: str) -> "Timer":
-        """Return the timer of the settings ``NAME.enabled`` and ``NAME.interval.seconds``."""
-        seconds = self.config[f"{name}.interval.seconds"]
-        return Timer(seconds if self.config[f"{name}.enabled"] and seconds >= 0 else None)
+    def timer(self, periodic: Periodic) -> "Timer":
+        seconds = self.config[periodic.seconds]
+        return Timer(seconds if self.config[periodic.enabled] and seconds >= 0 else None)
 
-    def create_internal_topic(self, admin: Admin, name: str, kind: str) -> None:
+    def create_internal_topic(self, admin: Admin, name: str, factor: Setting[int]) -> None:
         """Create the topic for `offset-syncs`, `checkpoints` or `heartbeats` unless it exists."""
-        replicas = replication_factor(admin, self.config[f"{kind}.topic.replication.factor"])
+        replicas = replication_factor(admin, self.config[factor])
         if name not in {topic.name for topic in admin.list_topics()}:
             create_topics(admin, [NewTopic(name, partitions=1, replication_factor=replicas, config=_COMPACTED)])
 
@@ -140,8 +148,8 @@ class MirrorConnector(SourceConnector):
         return []  # The worker checks the settings of Kafka clients itself.
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        prefixes = [setting.name[:-1] for setting in SETTINGS if setting.prefix]
-        given = [(prefix + key, value) for prefix in prefixes for key, value in config[f"{prefix}*"].items()]
+        families = [setting for setting in SETTINGS if setting.prefix]
+        given = [(f"{family.prefix}{key}", value) for family in families for key, value in config[family].items()]
         return [(key, value) for key, value in given if key.endswith(".location")]
 
     def task_count(self, config: Values) -> int:

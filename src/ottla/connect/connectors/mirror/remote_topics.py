@@ -6,6 +6,7 @@ from typing import Final
 
 from ottla.client import AclFilter, ConfigResource, ErrorCode, KafkaError, NewTopic
 from ottla.client.sync import Admin
+from ottla.connect.connectors.mirror import settings
 from ottla.connect.connectors.mirror.flow import Flow
 from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.runtime.logging import get_logger
@@ -72,7 +73,7 @@ class RemoteTopics:
     def _create(self, topic: str, count: int, existing_count: int | None) -> None:
         remote = self._flow.remote_topic(topic)
         if existing_count is None:
-            replicas = replication_factor(self._target, self._flow.config["replication.factor"])
+            replicas = replication_factor(self._target, self._flow.config[settings.REPLICATION_FACTOR])
             config = self._config_of(topic)
             create_topics(
                 self._target, [NewTopic(remote, partitions=count, replication_factor=replicas, config=config)]
@@ -84,7 +85,7 @@ class RemoteTopics:
                 raise error
 
     def _config_of(self, topic: str) -> dict[str, str]:
-        with_defaults = self._flow.config["use.defaults.from"] == "source"
+        with_defaults = self._flow.config[settings.USE_DEFAULTS_FROM] == "source"
         return {
             entry.name: entry.value
             for entry in self._source.describe_config(topic)
@@ -94,4 +95,4 @@ class RemoteTopics:
         }
 
     def _is_copied(self, name: str) -> bool:
-        return not _GUARDS_WRITES.fullmatch(name) and not self._flow.matches("config.properties.exclude", name)
+        return not _GUARDS_WRITES.fullmatch(name) and not self._flow.matches(settings.CONFIG_PROPERTIES_EXCLUDE, name)

@@ -8,7 +8,9 @@ from ottla.client import AuthorizationError, ConsumerRecord, RecordMetadata, Top
 from ottla.client._internal import skipped_offsets, unwrapped
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.connect.api import DataType, Header, PermanentError, SourceContext, SourceRecord, SourceTask, Values
+from ottla.connect.api.connector_settings import TASKS_MAX_SETTING
 from ottla.connect.api.context import WaitKind
+from ottla.connect.connectors.mirror import settings
 from ottla.connect.connectors.mirror.flow import Flow, MirrorConnector, Timer
 from ottla.connect.connectors.mirror.records import offset_sync
 from ottla.connect.connectors.mirror.remote_topics import RemoteTopics
@@ -30,7 +32,7 @@ class MirrorSourceConnector(MirrorConnector):
     """Apache Kafka's MirrorSourceConnector."""
 
     def task_count(self, config: Values) -> int:
-        count: int = config["tasks.max"]
+        count: int = config[TASKS_MAX_SETTING]
         return count
 
     def open(self, config: Values, context: SourceContext) -> "MirrorSource":
@@ -45,10 +47,10 @@ class MirrorSource(SourceTask):
         """Take over the clients from ``clients`` once all have started."""
         self._flow, self._context = flow, context
         self._source = clients.enter_context(Admin.from_config(flow.client("source", "admin")))
-        settings = CONSUMER_DEFAULTS | flow.client("source", "consumer")
-        self._starts_at_end = settings["auto.offset.reset"].strip().lower() == "latest"
-        settings.pop("group.id", None)
-        self._consumer = clients.enter_context(Consumer.from_config(settings, dialect="java"))
+        client = CONSUMER_DEFAULTS | flow.client("source", "consumer")
+        self._starts_at_end = client["auto.offset.reset"].strip().lower() == "latest"
+        client.pop("group.id", None)
+        self._consumer = clients.enter_context(Consumer.from_config(client, dialect="java"))
         self._remote: RemoteTopics | None = None
         self._syncs: Producer | None = None
         if not context.dry_run:
@@ -56,8 +58,11 @@ class MirrorSource(SourceTask):
         self._positions: dict[TopicPartition, int] = {}
         self._synced: dict[TopicPartition, int] = {}
         """The upstream offset of the last offset sync."""
-        self._refresh, self._retry = flow.timer("refresh.topics"), Timer(RETRY_SECONDS)
-        self._config_sync, self._acl_sync = flow.timer("sync.topic.configs"), flow.timer("sync.topic.acls")
+        self._refresh, self._retry = flow.timer(settings.REFRESH_TOPICS), Timer(RETRY_SECONDS)
+        self._config_sync, self._acl_sync = (
+            flow.timer(settings.SYNC_TOPIC_CONFIGS),
+            flow.timer(settings.SYNC_TOPIC_ACLS),
+        )
         self._is_incomplete = True
         self._source_check = Timer(CHECK_SECONDS)
         self._wait: tuple[str | None, WaitKind] = (None, "warning")
@@ -99,7 +104,11 @@ class MirrorSource(SourceTask):
             assert record.source_offset is not None
             partition = TopicPartition(record.source_partition["topic"], record.source_partition["partition"])
             unsynced[partition] = upstream, _ = record.source_offset["offset"], written.offset
-            if not 0 <= upstream - self._synced.get(partition, upstream + 1) < self._flow.config["offset.lag.max"]:
+            if (
+                not 0
+                <= upstream - self._synced.get(partition, upstream + 1)
+                < self._flow.config[settings.OFFSET_LAG_MAX]
+            ):
                 self._send_sync(self._syncs, partition, *unsynced.pop(partition))
         for partition, offsets in unsynced.items():
             self._send_sync(self._syncs, partition, *offsets)
@@ -117,9 +126,11 @@ class MirrorSource(SourceTask):
         if flow.keeps_names and self._source.describe_cluster().cluster_id == cluster_id:
             raise PermanentError("the source is the worker's own cluster, so each topic would be copied into itself")
         self._remote = RemoteTopics(flow, self._source, target)
-        if flow.config["emit.offset-syncs.enabled"]:
+        if flow.config[settings.EMIT_OFFSET_SYNCS_ENABLED]:
             flow.create_internal_topic(
-                self._source if flow.syncs_side == "source" else target, flow.syncs_topic, "offset-syncs"
+                self._source if flow.syncs_side == "source" else target,
+                flow.syncs_topic,
+                settings.OFFSET_SYNCS_REPLICAS,
             )
             self._syncs = clients.enter_context(
                 Producer.from_config(flow.client(flow.syncs_side, "producer"), dialect="java")
@@ -130,7 +141,7 @@ class MirrorSource(SourceTask):
         owned: set[TopicPartition] = set()
         counts = {}
         topics = [topic for topic in self._source.list_topics() if self._flow.mirrors(topic.name)]
-        for topic in topics if self._flow.config["enabled"] else ():
+        for topic in topics if self._flow.config[settings.ENABLED] else ():
             if numbers := [number for number in topic.partitions if self._context.owns(topic.name, number)]:
                 owned.update(TopicPartition(topic.name, number) for number in numbers)
                 counts[topic.name] = len(topic.partitions)
@@ -202,7 +213,7 @@ class MirrorSource(SourceTask):
         """
         self._source.find_topics({partition.topic for partition in self._positions} - listed)
         denials = []
-        for name in self._flow.named_topics(listed) if self._flow.config["enabled"] else ():
+        for name in self._flow.named_topics(listed) if self._flow.config[settings.ENABLED] else ():
             try:
                 self._source.find_topics([name])
             except AuthorizationError as error:

@@ -19,9 +19,36 @@ from ottla.connect.api import (
     Values,
 )
 from ottla.connect.api.connector import KeyUse
-from ottla.connect.connectors.objects.providers import AZURE, GCS, S3, Provider, s3_needs
-from ottla.connect.connectors.objects.settings import FOLDER_SCHEME, check_path, format_of, given
-from ottla.connect.connectors.objects.sink.settings import sink_errors, sink_settings
+from ottla.connect.connectors.objects.providers import (
+    AWS_ACCESS_KEY_ID,
+    AWS_SECRET_ACCESS_KEY,
+    AZBLOB_ACCOUNT_NAME,
+    AZURE,
+    GCS,
+    GCS_CREDENTIALS_PATH,
+    S3,
+    Provider,
+    s3_needs,
+)
+from ottla.connect.connectors.objects.settings import (
+    DIRECTORY_DELIM,
+    FOLDER_SCHEME,
+    FORMAT_CLASS,
+    STORE_URL,
+    TOPICS_DIR,
+    check_path,
+    format_of,
+    given,
+)
+from ottla.connect.connectors.objects.sink.partitioners import Partitioner
+from ottla.connect.connectors.objects.sink.settings import (
+    ENABLE_CONDITIONAL_WRITES,
+    HEADERS_FORMAT_CLASS,
+    KEYS_FORMAT_CLASS,
+    STORE_KAFKA_KEYS,
+    sink_errors,
+    sink_settings,
+)
 from ottla.connect.connectors.objects.sink.task import ObjectSinkTask
 from ottla.connect.connectors.objects.source.settings import source_errors, source_settings
 from ottla.connect.connectors.objects.source.task import ObjectSourceTask
@@ -31,7 +58,7 @@ from ottla.runtime.buckets.directory import DirectoryBucket
 
 _OBSTORE: Final = Driver("obstore", "ottla[objectstore]")
 _PYARROW: Final = Driver("pyarrow", "ottla[arrow]")
-_FORMAT_SETTINGS: Final = ("format.class", "keys.format.class", "headers.format.class")
+_FORMAT_SETTINGS: Final = (FORMAT_CLASS, KEYS_FORMAT_CLASS, HEADERS_FORMAT_CLASS)
 
 
 class _ObjectConnector:
@@ -41,23 +68,23 @@ class _ObjectConnector:
         if self._folder(config) is None:
             yield from _OBSTORE.errors()
             if not config[self.provider.bucket]:
-                yield ConfigError(self.provider.bucket, "this setting is missing")
-            if self.provider is AZURE and not config["azblob.account.name"]:
+                yield ConfigError(self.provider.bucket.name, "this setting is missing")
+            if self.provider is AZURE and not config[AZBLOB_ACCOUNT_NAME]:
                 yield ConfigError("azblob.account.name", "this setting is missing")
         if bucket := config[self.provider.bucket]:
             try:
                 check_path(bucket)
             except ValueError as error:
-                yield ConfigError(self.provider.bucket, str(error))
-        if self.provider is S3 and bool(config["aws.access.key.id"]) != bool(config["aws.secret.access.key"]):
+                yield ConfigError(self.provider.bucket.name, str(error))
+        if self.provider is S3 and bool(config[AWS_ACCESS_KEY_ID]) != bool(config[AWS_SECRET_ACCESS_KEY]):
             yield ConfigError("aws.access.key.id", "set both aws.access.key.id and aws.secret.access.key, or neither")
         for key in _FORMAT_SETTINGS:
             if key in config and format_of(config[key]) == "ParquetFormat":
-                yield from _PYARROW.errors(key)
+                yield from _PYARROW.errors(key.name)
 
     def confine(self, config: Values) -> Iterable[Remote | ConfigError] | None:
         if self._folder(config) is not None:
-            if given(config, "directory.delim", "/") == "/":
+            if given(config, DIRECTORY_DELIM, "/") == "/":
                 return []
             # `topics.dir` would be a prefix of names, and a listing would search all of the folder.
             return [ConfigError("directory.delim", "a team's connector can use only / in a local folder")]
@@ -66,15 +93,15 @@ class _ObjectConnector:
 
     def files(self, config: Values) -> Iterator[tuple[str, str]]:
         if (folder := self._folder(config)) is not None:
-            yield "store.url", str(folder / config["topics.dir"].strip("/ ") / "*")
-        if self.provider is GCS and config["gcs.credentials.path"]:
-            yield "gcs.credentials.path", config["gcs.credentials.path"]
+            yield "store.url", str(folder / config[TOPICS_DIR].strip("/ ") / "*")
+        if self.provider is GCS and config[GCS_CREDENTIALS_PATH]:
+            yield "gcs.credentials.path", config[GCS_CREDENTIALS_PATH]
 
     def _folder(self, config: Values) -> Path | None:
-        if not config["store.url"].startswith(FOLDER_SCHEME):
+        if not config[STORE_URL].startswith(FOLDER_SCHEME):
             return None
         bucket = given(config, self.provider.bucket, "")
-        return Path(unquote(urlsplit(config["store.url"]).path), bucket)
+        return Path(unquote(urlsplit(config[STORE_URL]).path), bucket)
 
     def _bucket(self, config: Values, context: TaskContext, **uploads: Any) -> Bucket:
         if (folder := self._folder(config)) is not None:
@@ -85,13 +112,17 @@ class _ObjectConnector:
 class _ObjectSinkConnector(_ObjectConnector, SinkConnector):
     def check(self, config: Values) -> Iterator[ConfigError]:
         yield from super().check(config)
+        try:
+            Partitioner(config)
+        except ConfigError as error:
+            yield error
         yield from sink_errors(config)
 
     def key_use(self, config: Values, topic: str) -> KeyUse:
-        return "used" if config["store.kafka.keys"] else "ignored"
+        return "used" if config[STORE_KAFKA_KEYS] else "ignored"
 
     def open(self, config: Values, context: SinkContext) -> SinkTask:
-        part_bytes, conditional_writes = config[self.provider.part_size], config["enable.conditional.writes"]
+        part_bytes, conditional_writes = config[self.provider.part_size], config[ENABLE_CONDITIONAL_WRITES]
         bucket = self._bucket(config, context, part_bytes=part_bytes, conditional_writes=conditional_writes)
         return ObjectSinkTask(config, context, self.provider, bucket)
 

@@ -1,7 +1,7 @@
 """The settings that sinks and sources share."""
 
 import re
-from typing import Any, Final
+from typing import Final, TypeVar
 from urllib.parse import urlsplit
 
 from ottla.connect.api import Setting, Type, Values
@@ -15,10 +15,12 @@ FORMATS: Final = ("AvroFormat", "ByteArrayFormat", "CsvFormat", "JsonFormat", "P
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|[nrt\\])")
 _ESCAPED: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\"}
 
+T = TypeVar("T")
 
-def given(config: Values, name: str, default: Any) -> Any:
+
+def given(config: Values, setting: Setting[T], default: T) -> T:
     """Return a setting that not every provider has, or ``default`` if it is not set."""
-    return config[name] if name in config else default  # noqa: SIM401 - not a dictionary
+    return config[setting] if setting in config else default  # noqa: SIM401 - not a dictionary
 
 
 def format_of(class_name: str) -> str:
@@ -55,15 +57,17 @@ def _check_store_url(url: str) -> None:
 
 
 SHARED: Final = (
-    Setting(
+    STORE_URL := Setting(
         "store.url",
         Type.STRING,
         "The URL of a compatible server, or `file:///path` for a local folder.",
         "",
         validator=_check_store_url,
     ),
-    Setting("topics.dir", Type.STRING, "The top directory in the bucket.", "topics", validator=_check_directory),
-    Setting(
+    TOPICS_DIR := Setting(
+        "topics.dir", Type.STRING, "The top directory in the bucket.", "topics", validator=_check_directory
+    ),
+    FORMAT_CLASS := Setting(
         "format.class",
         Type.CLASS,
         f"The format of values, in any package: {', '.join(FORMATS)}.",
@@ -71,23 +75,27 @@ SHARED: Final = (
         validator=format_of,
         importance="HIGH",
     ),
-    Setting("format.bytearray.extension", Type.STRING, "Of ByteArrayFormat's objects.", ".bin", validator=check_path),
-    Setting(
+    FORMAT_BYTEARRAY_EXTENSION := Setting(
+        "format.bytearray.extension", Type.STRING, "Of ByteArrayFormat's objects.", ".bin", validator=check_path
+    ),
+    FORMAT_BYTEARRAY_SEPARATOR := Setting(
         "format.bytearray.separator",
         Type.STRING,
         "Follows each record of ByteArrayFormat. It may have Java's escapes.",
         "\\n",
         validator=separator_of,
     ),
-    Setting(
+    DIRECTORY_DELIM := Setting(
         "directory.delim",
         Type.STRING,
         "Separates the directories in a name.",
         "/",
         validator=lambda text: check_path(f"a{text}a"),
     ),
-    Setting("file.delim", Type.STRING, "Separates topic, partition and offset in a name.", "+", validator=check_path),
-    Setting(
+    FILE_DELIM := Setting(
+        "file.delim", Type.STRING, "Separates topic, partition and offset in a name.", "+", validator=check_path
+    ),
+    TOMBSTONE_ENCODED_PARTITION := Setting(
         "tombstone.encoded.partition", Type.STRING, "The directory of tombstones.", "tombstone", validator=check_path
     ),
     *ignored("storage.class", "the connector's class chooses the storage"),

@@ -7,6 +7,7 @@ from functools import partial
 from typing import ClassVar
 
 from ottla.connect.api import ConfigError, Remote, SourceConnector, SourceContext
+from ottla.connect.connectors.spooldir import settings
 from ottla.connect.connectors.spooldir.parsers import CsvParser, JsonParser, LineParser, Parser
 from ottla.connect.connectors.spooldir.schemas import parse_schema
 from ottla.connect.connectors.spooldir.settings import CSV_SETTINGS, JSON_SETTINGS, TEXT_SETTINGS
@@ -19,20 +20,20 @@ class _SpoolDirConnector(SourceConnector):
     settings: ClassVar[Definition] = TEXT_SETTINGS
 
     def check(self, config: Values) -> Iterator[ConfigError]:
-        if config["cleanup.policy"].startswith("MOVE") and not config["finished.path"]:
-            yield ConfigError("finished.path", f"it is required if cleanup.policy is {config['cleanup.policy']}")
-        if config["cleanup.policy"] != "NONE" and config["input.path"]:
-            for key in ("finished.path", "error.path"):
-                if config[key] and os.path.realpath(config[key]) == os.path.realpath(config["input.path"]):
-                    yield ConfigError(key, "it must differ from input.path, or files would be read again")
+        if config[settings.CLEANUP_POLICY].startswith("MOVE") and not config[settings.FINISHED_PATH]:
+            yield ConfigError("finished.path", f"it is required if cleanup.policy is {config[settings.CLEANUP_POLICY]}")
+        if config[settings.CLEANUP_POLICY] != "NONE" and config[settings.INPUT_PATH]:
+            for key in (settings.FINISHED_PATH, settings.ERROR_PATH):
+                if config[key] and os.path.realpath(config[key]) == os.path.realpath(config[settings.INPUT_PATH]):
+                    yield ConfigError(key.name, "it must differ from input.path, or files would be read again")
 
     def confine(self, config: Values) -> list[Remote]:
         del config
         return []
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        keys = ("input.path", "finished.path", "error.path")
-        return [(key, os.path.join(config[key], "*")) for key in keys if config[key]]
+        keys = (settings.INPUT_PATH, settings.FINISHED_PATH, settings.ERROR_PATH)
+        return [(key.name, os.path.join(config[key], "*")) for key in keys if config[key]]
 
     def open(self, config: Values, context: SourceContext) -> SpoolDirSource:
         return SpoolDirSource(config, context, partial(self._parser, config))
@@ -78,8 +79,8 @@ class SpoolDirCsvSourceConnector(_SpoolDirConnector):
     def check(self, config: Values) -> Iterator[ConfigError]:
         yield from super().check(config)
         yield from _schema_errors(config)
-        separator = config["csv.separator.char"]
-        if separator and separator in (config["csv.quote.char"], config["csv.escape.char"]):
+        separator = config[settings.CSV_SEPARATOR_CHAR]
+        if separator and separator in (config[settings.CSV_QUOTE_CHAR], config[settings.CSV_ESCAPE_CHAR]):
             yield ConfigError("csv.separator.char", "it must differ from csv.quote.char and csv.escape.char")
 
     def _parser(self, config: Values, name: str) -> Parser:
@@ -87,10 +88,10 @@ class SpoolDirCsvSourceConnector(_SpoolDirConnector):
 
 
 def _schema_errors(config: Values) -> Iterator[ConfigError]:
-    schema = parse_schema(config["value.schema"])
-    if schema is None and not config["schema.generation.enabled"]:
+    schema = parse_schema(config[settings.VALUE_SCHEMA])
+    if schema is None and not config[settings.SCHEMA_GENERATION_ENABLED]:
         yield ConfigError("value.schema", "it is required unless schema.generation.enabled is true")
-    if config["timestamp.mode"] == "FIELD":
-        field = None if schema is None else schema.field(config["timestamp.field"])
+    if config[settings.TIMESTAMP_MODE] == "FIELD":
+        field = None if schema is None else schema.field(config[settings.TIMESTAMP_FIELD])
         if field is None or field.type.kind != "timestamp" or field.type.optional:
             yield ConfigError("timestamp.field", "it must name a Timestamp of value.schema that is not optional")

@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Any, Final, NamedTuple
 
 from ottla.connect.api import SourceContext
+from ottla.connect.connectors.spooldir import settings
 from ottla.formats.java.regex import Regex
 from ottla.settings.definition import Values
 
@@ -43,11 +44,11 @@ class SpoolDirectory:
     """One task's share of ``input.path``."""
 
     def __init__(self, config: Values, context: SourceContext) -> None:
-        self.path = Path(config["input.path"]).absolute()
+        self.path = Path(config[settings.INPUT_PATH]).absolute()
         self._config = config
         self._context = context
-        self._pattern = Regex(config["input.file.pattern"])
-        self._marker: str = config["processing.file.extension"]
+        self._pattern = Regex(config[settings.INPUT_FILE_PATTERN])
+        self._marker: str = config[settings.PROCESSING_FILE_EXTENSION]
 
     def ready_files(self) -> list[Listed]:
         """Return the files that are old enough, in the order in which to read them."""
@@ -55,10 +56,10 @@ class SpoolDirectory:
         for name in self._names():
             with suppress(FileNotFoundError):
                 status = (self.path / name).stat()
-                age_ms = max(self._config["file.minimum.age.ms"], 0 if status.st_size else _EMPTY_AGE_MS)
+                age_ms = max(self._config[settings.FILE_MINIMUM_AGE_MS], 0 if status.st_size else _EMPTY_AGE_MS)
                 if stat.S_ISREG(status.st_mode) and (not age_ms or status.st_mtime <= time.time() - age_ms / 1000):
                     files.append(Listed(name, status))
-        for attribute in reversed(self._config["files.sort.attributes"]):
+        for attribute in reversed(self._config[settings.FILES_SORT_ATTRIBUTES]):
             key = _SORT_KEYS[attribute.removesuffix("Asc").removesuffix("Desc")]
             files.sort(key=key, reverse=attribute.endswith("Desc"))
         return files
@@ -69,7 +70,7 @@ class SpoolDirectory:
 
     def clean_up(self, name: str, version: str, *, failed: bool) -> bool:
         """Move or delete a file. Return False if it stays, because it is no longer that version."""
-        path, policy = self.path / name, self._config["cleanup.policy"]
+        path, policy = self.path / name, self._config[settings.CLEANUP_POLICY]
         self._context.directories.resolve(path)
         try:
             status = path.stat()
@@ -80,7 +81,7 @@ class SpoolDirectory:
         if policy == "DELETE" and not failed:
             path.unlink()
             return True
-        directory = Path(self._config["error.path" if failed else "finished.path"])
+        directory = Path(self._config[settings.ERROR_PATH if failed else settings.FINISHED_PATH])
         if policy == "MOVEBYDATE":
             directory /= datetime.fromtimestamp(status.st_mtime, UTC).date().isoformat()
         names = (directory / (f"{name}.{number}" if number else name) for number in count())
@@ -90,8 +91,12 @@ class SpoolDirectory:
         return True
 
     def _names(self) -> list[str]:
-        outputs = {os.path.realpath(path) for key in ("finished.path", "error.path") if (path := self._config[key])}
-        recursive, names = self._config["input.path.walk.recursively"], []
+        outputs = {
+            os.path.realpath(path)
+            for key in (settings.FINISHED_PATH, settings.ERROR_PATH)
+            if (path := self._config[key])
+        }
+        recursive, names = self._config[settings.INPUT_PATH_WALK_RECURSIVELY], []
         for parent, directories, files in os.walk(self.path):
             directories[:] = [
                 name for name in directories if recursive and os.path.realpath(Path(parent, name)) not in outputs

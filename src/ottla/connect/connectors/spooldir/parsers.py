@@ -8,6 +8,7 @@ from typing import Final, NamedTuple, Protocol
 
 import msgspec
 
+from ottla.connect.connectors.spooldir import settings
 from ottla.connect.connectors.spooldir.schemas import parse_schema
 from ottla.connect.connectors.spooldir.settings import CALLER
 from ottla.connect.connectors.spooldir.structs import Cells, Content, Structs
@@ -140,19 +141,19 @@ class CsvParser(Parser):
     def __init__(self, name: str, config: Values) -> None:
         self._name = name
         self._config = config
-        self._has_header: bool = config["csv.first.row.as.header"]
-        schema = parse_schema(config["value.schema"])
+        self._has_header: bool = config[settings.CSV_FIRST_ROW_AS_HEADER]
+        schema = parse_schema(config[settings.VALUE_SCHEMA])
         self._fields = () if schema is None else tuple(field.name for field in schema.fields)
-        quote = _character(config["csv.quote.char"])
-        escape = None if config["csv.rfc.4180.parser.enabled"] else _character(config["csv.escape.char"])
+        quote = _character(config[settings.CSV_QUOTE_CHAR])
+        escape = None if config[settings.CSV_RFC_4180_PARSER_ENABLED] else _character(config[settings.CSV_ESCAPE_CHAR])
         if escape == quote:
             escape = None  # A doubled quote is a quote in any case.
         options = CsvFormat(
-            delimiter=_character(config["csv.separator.char"]),
+            delimiter=_character(config[settings.CSV_SEPARATOR_CHAR]),
             columns=None if self._has_header else self._fields,
-            skip_lines=config["csv.skip.lines"],
+            skip_lines=config[settings.CSV_SKIP_LINES],
         )
-        expected = [*self._fields, *config["schema.generation.key.fields"]]
+        expected = [*self._fields, *config[settings.SCHEMA_GENERATION_KEY_FIELDS]]
         self._rows = RowReader(name, options, expected, CALLER, quote=quote, escape=escape)
         self._columns: list[str] = []
         self._convert: Callable[[Cells], Content] | None = None
@@ -187,7 +188,7 @@ class CsvParser(Parser):
         unused = [name for name in self._columns if name and self._fields and not matching_name(name, self._fields)]
         if unused:
             CALLER.note(f"{self._name}: value.schema has no field for the columns {', '.join(unused)[:200]}")
-        structs = Structs(self._config, delimiter, exact_names=self._config["csv.case.sensitive.field.names"])
+        structs = Structs(self._config, delimiter, exact_names=self._config[settings.CSV_CASE_SENSITIVE_FIELD_NAMES])
         return structs.converter(self._columns)
 
     def _repeats_header(self, cells: list[str]) -> bool:
@@ -203,9 +204,9 @@ class CsvParser(Parser):
             for number, (name, cell) in enumerate(zip(columns, cells, strict=False), 1):
                 if not name and cell.strip():
                     raise ValueError(f"column {number} has a value, but no name; value.schema can leave it out")
-        if "\r\n" in row.text[:-2] and not self._config["csv.keep.carriage.return"]:
+        if "\r\n" in row.text[:-2] and not self._config[settings.CSV_KEEP_CARRIAGE_RETURN]:
             cells = [cell.replace("\r\n", "\n") for cell in cells]
-        nulls = self._config["csv.null.field.indicator"]
+        nulls = self._config[settings.CSV_NULL_FIELD_INDICATOR]
         if nulls == "NEITHER" or all(cells):
             return cells
         quoted = set(row.quoted)

@@ -9,6 +9,7 @@ from datetime import UTC, date, datetime, time
 from functools import partial
 from typing import Any, Final, NamedTuple
 
+from ottla.connect.connectors.spooldir import settings
 from ottla.connect.connectors.spooldir.schemas import parse_schema
 from ottla.connect.connectors.spooldir.settings import CALLER
 from ottla.formats.csv.cells import OMITTED, CellReader
@@ -41,10 +42,13 @@ class Structs:
     def __init__(self, config: Values, delimiter: str, *, exact_names: bool) -> None:
         self._config = config
         self._exact_names = exact_names
-        self._key, self.value_schema = parse_schema(config["key.schema"]), parse_schema(config["value.schema"])
-        self._patterns = list(map(SimpleDateFormat, config["parser.timestamp.date.formats"]))
-        self._zone = zone_of(config["parser.timestamp.timezone"])
-        spelling = CsvFormat(decimal_mark=config[CALLER.decimal_mark], date_order=config[CALLER.date_order])
+        self._key, self.value_schema = (
+            parse_schema(config[settings.KEY_SCHEMA]),
+            parse_schema(config[settings.VALUE_SCHEMA]),
+        )
+        self._patterns = list(map(SimpleDateFormat, config[settings.PARSER_TIMESTAMP_DATE_FORMATS]))
+        self._zone = zone_of(config[settings.PARSER_TIMESTAMP_TIMEZONE])
+        spelling = CsvFormat(decimal_mark=config[settings.DECIMAL_MARK], date_order=config[settings.DATE_ORDER])
         self._cells = CellReader(spelling, delimiter, CALLER, self._zone.rules)
 
     def converter(self, columns: Sequence[str]) -> Callable[[Cells], Content]:
@@ -52,7 +56,7 @@ class Structs:
         if repeated := [name for name, count in Counter(columns).items() if name and count > 1]:
             raise ValueError(f"there is more than one column {repeated[0]!r}")
         value_schema = self.value_schema or struct_of(
-            ((name, _TEXT) for name in columns if name), name=self._config["schema.generation.value.name"]
+            ((name, _TEXT) for name in columns if name), name=self._config[settings.SCHEMA_GENERATION_VALUE_NAME]
         )
         key_schema = self._key or self._generated_key(value_schema)
         value = self._struct(value_schema, columns)
@@ -64,13 +68,13 @@ class Structs:
     def _generated_key(self, value_schema: DataType) -> DataType:
         types = {field.name: field.type for field in value_schema.fields}
         fields = []
-        for name in self._config["schema.generation.key.fields"]:
+        for name in self._config[settings.SCHEMA_GENERATION_KEY_FIELDS]:
             if (match := matching_name(name, types)) is None:
                 raise ValueError(
                     f"schema.generation.key.fields has {name!r}, but the fields are {_listed(list(types))}"
                 )
             fields.append((name, types[match]))
-        return struct_of(fields, name=self._config["schema.generation.key.name"])
+        return struct_of(fields, name=self._config[settings.SCHEMA_GENERATION_KEY_NAME])
 
     def _struct(self, schema: DataType, columns: Sequence[str]) -> Callable[[Cells], dict[str, Any]]:
         indexes = {name: index for index, name in enumerate(columns)}

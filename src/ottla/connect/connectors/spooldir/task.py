@@ -20,6 +20,7 @@ from ottla.connect.api import (
     SourceRecord,
     SourceTask,
 )
+from ottla.connect.connectors.spooldir import settings
 from ottla.connect.connectors.spooldir.directory import SpoolDirectory, version_of
 from ottla.connect.connectors.spooldir.parsers import Entry, Parser
 from ottla.connect.connectors.spooldir.reading import Reading
@@ -47,7 +48,7 @@ class SpoolDirSource(SourceTask):
         self._context = context
         self._parser_of = parser_of
         self._directory = SpoolDirectory(config, context)
-        self._cleans_up = config["cleanup.policy"] != "NONE" and not context.dry_run
+        self._cleans_up = config[settings.CLEANUP_POLICY] != "NONE" and not context.dry_run
         self._offsets: dict[str, SourceOffset] = {
             name: offset
             for partition, offset in context.offsets()
@@ -73,7 +74,7 @@ class SpoolDirSource(SourceTask):
             outcome = self._read(reading, records)
         except BadRecordError as error:
             # The records before the error are committed first.
-            outcome, self._halted = (None, error) if self._config["halt.on.error"] else ("failed", None)
+            outcome, self._halted = (None, error) if self._config[settings.HALT_ON_ERROR] else ("failed", None)
             log.error("cannot read the file to its end", connector=self._context.name, reason=str(error))
         if outcome is not None:
             self._advance(
@@ -100,7 +101,11 @@ class SpoolDirSource(SourceTask):
     def _read(self, reading: Reading, records: list[SourceRecord]) -> str | None:
         """Add a batch to ``records``, and return the outcome if the file has ended. Raises ``BadRecordError``."""
         size, deadline = 0, time.monotonic() + _POLL_SECONDS
-        while len(records) < self._config["batch.size"] and size < _BATCH_CHARACTERS and time.monotonic() < deadline:
+        while (
+            len(records) < self._config[settings.BATCH_SIZE]
+            and size < _BATCH_CHARACTERS
+            and time.monotonic() < deadline
+        ):
             try:
                 entry = next(reading.entries, None)
             except ValueError as error:
@@ -122,12 +127,12 @@ class SpoolDirSource(SourceTask):
 
     def _record(self, reading: Reading, entry: Entry, content: Content) -> SourceRecord:
         timestamp_ms = None
-        if self._config["timestamp.mode"] == "FILE_TIME":
+        if self._config[settings.TIMESTAMP_MODE] == "FILE_TIME":
             timestamp_ms = reading.status.st_mtime_ns // 1_000_000
-        elif self._config["timestamp.mode"] == "FIELD":
-            timestamp_ms = epoch_milliseconds(content.value[self._config["timestamp.field"]])
+        elif self._config[settings.TIMESTAMP_MODE] == "FIELD":
+            timestamp_ms = epoch_milliseconds(content.value[self._config[settings.TIMESTAMP_FIELD]])
         return SourceRecord(
-            topic=self._config["topic"],
+            topic=self._config[settings.TOPIC],
             value=content.value,
             value_schema=content.value_schema,
             key=content.key,
@@ -138,7 +143,7 @@ class SpoolDirSource(SourceTask):
 
     def _open_next(self) -> Reading | None:
         if not self._queue and time.monotonic() >= self._next_listing:
-            self._next_listing = time.monotonic() + self._config["empty.poll.wait.ms"] / 1000
+            self._next_listing = time.monotonic() + self._config[settings.EMPTY_POLL_WAIT_MS] / 1000
             if not os.access(self._directory.path, os.R_OK | os.X_OK) or not self._directory.path.is_dir():
                 self._context.waiting(f"{self._directory.path} is not a readable directory", kind="stalled")
                 return None
@@ -176,13 +181,13 @@ class SpoolDirSource(SourceTask):
         if name != name.encode(errors="replace").decode():
             raise PermissionError("an offset can only have a name that is valid UTF-8")
         path = self._directory.path / name
-        decoder, parser = TextDecoder(name, self._config["file.charset"], CALLER), self._parser_of(name)
+        decoder, parser = TextDecoder(name, self._config[settings.FILE_CHARSET], CALLER), self._parser_of(name)
         reading = self._reading = Reading(name, self._context.directories.open(path, os.O_RDONLY), decoder, parser)
         stored = self._offsets.get(name)
         # A Java worker's offset has no checksum, and outlives its file.
         if stored is not None and ("checksum" in stored or self._directory.is_marked(name)):
             reading.resume(stored)
-        if self._config["metadata.location"] == "HEADERS":
+        if self._config[settings.METADATA_LOCATION] == "HEADERS":
             self._headers = _headers(path, name, reading.status)
         return reading
 

@@ -18,15 +18,15 @@ class ExtractChangedRecordState(Transform):
     """Adds headers that list the columns which an update has changed, and those which it has not."""
 
     settings = Definition(
-        Setting("header.changed.name", Type.STRING, "The header for the changed columns."),
-        Setting("header.unchanged.name", Type.STRING, "The header for the other columns."),
+        HEADER_CHANGED_NAME := Setting("header.changed.name", Type.STRING, "The header for the changed columns."),
+        HEADER_UNCHANGED_NAME := Setting("header.unchanged.name", Type.STRING, "The header for the other columns."),
     )
 
     def __init__(self, config: Values) -> None:
         self._headers = [
-            (name, which == "changed", replace(_NAMES, name=name))
-            for which in ("changed", "unchanged")
-            if (name := text(config, f"header.{which}.name"))
+            (name, is_changed, replace(_NAMES, name=name))
+            for setting, is_changed in ((self.HEADER_CHANGED_NAME, True), (self.HEADER_UNCHANGED_NAME, False))
+            if (name := text(config, setting))
         ]
 
     def __call__(self, record: Record) -> Record:
@@ -49,17 +49,21 @@ class HeaderToValue(Transform):
     """Copies or moves headers to fields of the value."""
 
     settings = Definition(
-        Setting("headers", Type.LIST, "The headers. One that a record lacks is skipped.", required=True),
-        Setting("fields", Type.LIST, "The field for each header; `source.name` is in a nested struct.", required=True),
-        Setting("operation", Type.STRING, "Whether the headers stay.", required=True, choices=("copy", "move")),
+        HEADERS := Setting("headers", Type.LIST, "The headers. One that a record lacks is skipped.", required=True),
+        FIELDS := Setting(
+            "fields", Type.LIST, "The field for each header; `source.name` is in a nested struct.", required=True
+        ),
+        OPERATION := Setting(
+            "operation", Type.STRING, "Whether the headers stay.", required=True, choices=("copy", "move")
+        ),
     )
 
     def __init__(self, config: Values) -> None:
-        if len(config["fields"]) != len(config["headers"]):
-            raise config.error("fields", "it must have as many elements as headers")
-        paths = (tuple(path.split(".")) for path in config["fields"])
-        self._paths = dict(zip(config["headers"], paths, strict=True))
-        self._moved = frozenset(config["headers"] if config["operation"] == "move" else ())
+        if len(config[self.FIELDS]) != len(config[self.HEADERS]):
+            raise config.error(self.FIELDS, "it must have as many elements as headers")
+        paths = (tuple(path.split(".")) for path in config[self.FIELDS])
+        self._paths = dict(zip(config[self.HEADERS], paths, strict=True))
+        self._moved = frozenset(config[self.HEADERS] if config[self.OPERATION] == "move" else ())
         self._schema = lru_cache(CACHE_SIZE)(_schema_with)
 
     def __call__(self, record: Record) -> Record:

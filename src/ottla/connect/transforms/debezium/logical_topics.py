@@ -19,13 +19,23 @@ class ToLogicalTopicRouter(Transform):
     """Renames topics and their schemas, and adds the original topic to the key so that keys stay unique."""
 
     settings = Definition(
-        Setting("topic.regex", Type.STRING, "A Java regular expression.", required=True, validator=Regex),
-        Setting("topic.replacement", Type.STRING, "The new topic, with `$1` for a group.", required=True),
-        Setting("key.enforce.uniqueness", Type.BOOLEAN, "Whether a field is added to the key.", default=True),
-        Setting("key.field.name", Type.STRING, "The name of that field.", "__dbz__sourceIdentifier"),
-        Setting("key.field.regex", Type.STRING, "Derives its value from the original topic.", validator=Regex),
-        Setting("key.field.replacement", Type.STRING, "The replacement for `key.field.regex`."),
-        Setting(
+        TOPIC_REGEX := Setting(
+            "topic.regex", Type.STRING, "A Java regular expression.", required=True, validator=Regex
+        ),
+        TOPIC_REPLACEMENT := Setting(
+            "topic.replacement", Type.STRING, "The new topic, with `$1` for a group.", required=True
+        ),
+        KEY_ENFORCE_UNIQUENESS := Setting(
+            "key.enforce.uniqueness", Type.BOOLEAN, "Whether a field is added to the key.", default=True
+        ),
+        KEY_FIELD_NAME := Setting("key.field.name", Type.STRING, "The name of that field.", "__dbz__sourceIdentifier"),
+        KEY_FIELD_REGEX := Setting(
+            "key.field.regex", Type.STRING, "Derives its value from the original topic.", validator=Regex
+        ),
+        KEY_FIELD_REPLACEMENT := Setting(
+            "key.field.replacement", Type.STRING, "The replacement for `key.field.regex`."
+        ),
+        SCHEMA_NAME_ADJUSTMENT_MODE := Setting(
             "schema.name.adjustment.mode",
             Type.STRING,
             "How characters that Avro does not allow in names are replaced.",
@@ -37,15 +47,15 @@ class ToLogicalTopicRouter(Transform):
     default_key_field: ClassVar[str] = "__dbz__sourceIdentifier"
 
     def __init__(self, config: Values) -> None:
-        if text(config, "key.field.regex") and not text(config, "key.field.replacement"):
-            raise config.error("key.field.replacement", "this setting is missing: key.field.regex needs it")
-        self._topic = renamer(config, "topic.regex", "topic.replacement")
+        if text(config, self.KEY_FIELD_REGEX) and not text(config, self.KEY_FIELD_REPLACEMENT):
+            raise config.error(self.KEY_FIELD_REPLACEMENT, "this setting is missing: key.field.regex needs it")
+        self._topic = renamer(config, self.TOPIC_REGEX, self.TOPIC_REPLACEMENT)
         self._identifier: Callable[[str], str | None] = str
-        if text(config, "key.field.regex"):
-            self._identifier = renamer(config, "key.field.regex", "key.field.replacement")
-        key_field = text(config, "key.field.name") if "key.field.name" in config else self.default_key_field
-        self._key_field = key_field if config["key.enforce.uniqueness"] else None
-        self._adjusted = partial(adjusted_schema_name, mode=config["schema.name.adjustment.mode"])
+        if text(config, self.KEY_FIELD_REGEX):
+            self._identifier = renamer(config, self.KEY_FIELD_REGEX, self.KEY_FIELD_REPLACEMENT)
+        key_field = text(config, self.KEY_FIELD_NAME) if self.KEY_FIELD_NAME in config else self.default_key_field
+        self._key_field = key_field if config[self.KEY_ENFORCE_UNIQUENESS] else None
+        self._adjusted = partial(adjusted_schema_name, mode=config[self.SCHEMA_NAME_ADJUSTMENT_MODE])
         self._key_schema = lru_cache(CACHE_SIZE)(self._compile_key)
         self._value_schema = lru_cache(CACHE_SIZE)(self._compile_value)
         self._read = fields_reader(None, with_defaults=False)

@@ -77,7 +77,7 @@ class ExtractNewRecordState(Transform):
     """Replaces a change event by its row. Other records pass unchanged, and truncate events are dropped."""
 
     settings = Definition(
-        Setting(
+        DELETE_TOMBSTONE_HANDLING_MODE := Setting(
             _MODE,
             Type.STRING,
             "For a deleted row: `tombstone` and `delete-to-tombstone` emit one null value, with or without a schema. "
@@ -86,51 +86,69 @@ class ExtractNewRecordState(Transform):
             default="tombstone",
             choices=tuple(_MODES),
         ),
-        Setting(
+        ADD_FIELDS := Setting(
             "add.fields",
             Type.LIST,
             "Fields of the envelope to add to the row, such as `op`, `table`, `source.ts_ms` or `lsn:position`.",
             default=(),
             validator=_metadata,
         ),
-        Setting("add.fields.prefix", Type.STRING, "The prefix of the added fields.", default="__"),
-        Setting("add.headers", Type.LIST, "Fields of the envelope to add as headers.", default=(), validator=_metadata),
-        Setting("add.headers.prefix", Type.STRING, "The prefix of the added headers.", default="__"),
-        Setting("route.by.field", Type.STRING, "A column whose value replaces the topic."),
-        Setting("drop.fields.header.name", Type.STRING, "A header that lists fields to remove."),
-        Setting("drop.fields.from.key", Type.BOOLEAN, "Whether they are removed from the key too.", default=False),
-        Setting("drop.fields.keep.schema.compatible", Type.BOOLEAN, "Whether required fields stay.", default=True),
-        Setting("replace.null.with.default", Type.BOOLEAN, "Whether defaults replace nulls in rewritten rows.", False),
-        Setting(
+        ADD_FIELDS_PREFIX := Setting("add.fields.prefix", Type.STRING, "The prefix of the added fields.", default="__"),
+        ADD_HEADERS := Setting(
+            "add.headers", Type.LIST, "Fields of the envelope to add as headers.", default=(), validator=_metadata
+        ),
+        ADD_HEADERS_PREFIX := Setting(
+            "add.headers.prefix", Type.STRING, "The prefix of the added headers.", default="__"
+        ),
+        ROUTE_BY_FIELD := Setting("route.by.field", Type.STRING, "A column whose value replaces the topic."),
+        DROP_FIELDS_HEADER_NAME := Setting(
+            "drop.fields.header.name", Type.STRING, "A header that lists fields to remove."
+        ),
+        DROP_FIELDS_FROM_KEY := Setting(
+            "drop.fields.from.key", Type.BOOLEAN, "Whether they are removed from the key too.", default=False
+        ),
+        DROP_FIELDS_KEEP_SCHEMA_COMPATIBLE := Setting(
+            "drop.fields.keep.schema.compatible", Type.BOOLEAN, "Whether required fields stay.", default=True
+        ),
+        REPLACE_NULL_WITH_DEFAULT := Setting(
+            "replace.null.with.default", Type.BOOLEAN, "Whether defaults replace nulls in rewritten rows.", False
+        ),
+        DELETE_HANDLING_MODE := Setting(
             "delete.handling.mode",
             Type.STRING,
             f"The older form of `{_MODE}`, together with `drop.tombstones`. `none` emits a null value.",
             default="drop",
             choices=("drop", "rewrite", "none"),
         ),
-        Setting("drop.tombstones", Type.BOOLEAN, "Whether tombstones are dropped.", default=True),
-        Setting("drop.deletes", Type.BOOLEAN, "Older: false is `delete.handling.mode=none`.", default=True),
-        Setting("add.source.fields", Type.LIST, "Older: fields of `source` to add to the row.", default=()),
-        Setting("operation.header", Type.BOOLEAN, "Older: adds the header `__debezium-operation`.", default=False),
+        DROP_TOMBSTONES := Setting("drop.tombstones", Type.BOOLEAN, "Whether tombstones are dropped.", default=True),
+        DROP_DELETES := Setting(
+            "drop.deletes", Type.BOOLEAN, "Older: false is `delete.handling.mode=none`.", default=True
+        ),
+        ADD_SOURCE_FIELDS := Setting(
+            "add.source.fields", Type.LIST, "Older: fields of `source` to add to the row.", default=()
+        ),
+        OPERATION_HEADER := Setting(
+            "operation.header", Type.BOOLEAN, "Older: adds the header `__debezium-operation`.", default=False
+        ),
     )
     has_old_defaults: ClassVar[bool] = False
 
     def __init__(self, config: Values) -> None:
         self._config = config
         old_settings = [name for name in _OLD_MODE_SETTINGS if name in config]
-        if _MODE in config or not (old_settings or self.has_old_defaults):
-            self._deletes, self._keeps_tombstones = _MODES[config[_MODE]]
+        if self.DELETE_TOMBSTONE_HANDLING_MODE in config or not (old_settings or self.has_old_defaults):
+            self._deletes, self._keeps_tombstones = _MODES[config[self.DELETE_TOMBSTONE_HANDLING_MODE]]
             config.warnings += [f"{name} has no effect: {_MODE} overrides it" for name in old_settings]
         else:
-            self._deletes = config["delete.handling.mode"] if config["drop.deletes"] else "none"
-            self._keeps_tombstones = not config["drop.tombstones"]
-        self._fields = _metadata(config["add.fields"], text(config, "add.fields.prefix"))
-        self._fields += [_Metadata("source", name, f"__{name}") for name in config["add.source.fields"]]
-        self._headers = _metadata(config["add.headers"], text(config, "add.headers.prefix"))
-        self._headers += [_Metadata("", "op", "__debezium-operation")] * config["operation.header"]
+            self._deletes = config[self.DELETE_HANDLING_MODE] if config[self.DROP_DELETES] else "none"
+            self._keeps_tombstones = not config[self.DROP_TOMBSTONES]
+        self._fields = _metadata(config[self.ADD_FIELDS], text(config, self.ADD_FIELDS_PREFIX))
+        self._fields += [_Metadata("source", name, f"__{name}") for name in config[self.ADD_SOURCE_FIELDS]]
+        self._headers = _metadata(config[self.ADD_HEADERS], text(config, self.ADD_HEADERS_PREFIX))
+        self._headers += [_Metadata("", "op", "__debezium-operation")] * config[self.OPERATION_HEADER]
         self._tombstone_headers = [Header(added.name, "d", _STRING) for added in self._headers if added.field == "op"]
-        self._route_by = text(config, "route.by.field")
-        self._drop_header = text(config, "drop.fields.header.name")
+        self._route_by = text(config, self.ROUTE_BY_FIELD)
+        self._drop_header = text(config, self.DROP_FIELDS_HEADER_NAME)
         self._plan = lru_cache(CACHE_SIZE)(self._compile)
         self._without = lru_cache(CACHE_SIZE)(self._schema_without)
 
@@ -169,7 +187,7 @@ class ExtractNewRecordState(Transform):
         return _Plan(
             row_schema=rebuilt(row, [*row.fields, *added]),
             tombstone_schema=row,
-            read=fields_reader(row, with_defaults=self._config["replace.null.with.default"]),
+            read=fields_reader(row, with_defaults=self._config[self.REPLACE_NULL_WITH_DEFAULT]),
             fields=fields,
             headers=[found for header in self._headers if (found := header.located(envelope))],
         )
@@ -186,7 +204,7 @@ class ExtractNewRecordState(Transform):
             return record
         if not isinstance(names, list):
             raise ValueError(f"the header {self._drop_header} is not a list of field names")
-        for part in ("key", "value") if self._config["drop.fields.from.key"] else ("value",):
+        for part in ("key", "value") if self._config[self.DROP_FIELDS_FROM_KEY] else ("value",):
             value, schema = getattr(record, part), getattr(record, f"{part}_schema")
             if value is not None and schema is not None and (rest := self._without(schema, frozenset(names))):
                 kept = {field.name: value.get(field.name) for field in rest.fields}
@@ -194,7 +212,7 @@ class ExtractNewRecordState(Transform):
         return record
 
     def _schema_without(self, struct: DataType, names: frozenset[str]) -> DataType | None:
-        required_stay = self._config["drop.fields.keep.schema.compatible"]
+        required_stay = self._config[self.DROP_FIELDS_KEEP_SCHEMA_COMPATIBLE]
         kept = [old for old in struct.fields if old.name not in names or (required_stay and not old.type.optional)]
         return rebuilt(struct, kept) if len(kept) < len(struct.fields) else None
 

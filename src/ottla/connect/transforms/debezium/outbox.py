@@ -42,18 +42,24 @@ class EventRouter(Transform):
     """Turns each row that is inserted into an outbox table into an event. Deletes and tombstones are dropped."""
 
     settings = Definition(
-        Setting("table.field.event.id", Type.STRING, "The column for the header `id`.", default="id"),
-        Setting(
+        EVENT_ID := Setting("table.field.event.id", Type.STRING, "The column for the header `id`.", default="id"),
+        EVENT_KEY := Setting(
             "table.field.event.key",
             Type.STRING,
             "The column for the key.",
             default="aggregateid",
             aliases=("table.field.event.payload.id",),
         ),
-        Setting("table.field.event.payload", Type.STRING, "The column for the value.", default="payload"),
-        Setting("table.field.event.timestamp", Type.STRING, "The column for the timestamp; by default `ts_ms`."),
-        Setting("table.field.event.schema.version", Type.STRING, "The column for the version of an envelope's schema."),
-        Setting(
+        EVENT_PAYLOAD := Setting(
+            "table.field.event.payload", Type.STRING, "The column for the value.", default="payload"
+        ),
+        EVENT_TIMESTAMP := Setting(
+            "table.field.event.timestamp", Type.STRING, "The column for the timestamp; by default `ts_ms`."
+        ),
+        EVENT_SCHEMA_VERSION := Setting(
+            "table.field.event.schema.version", Type.STRING, "The column for the version of an envelope's schema."
+        ),
+        TABLE_FIELDS_ADDITIONAL_PLACEMENT := Setting(
             "table.fields.additional.placement",
             Type.LIST,
             "Further columns, as `COLUMN:PLACE` or `COLUMN:PLACE:ALIAS`. The places are `header`, `partition` and "
@@ -61,27 +67,33 @@ class EventRouter(Transform):
             default=(),
             validator=_placements,
         ),
-        Setting(
+        TABLE_FIELD_ADDITIONAL_MISSING := Setting(
             "table.field.additional.missing", Type.STRING, "If one is missing.", "error", choices=("error", "ignore")
         ),
-        Setting("table.fields.additional.error.on.missing", Type.BOOLEAN, "Older: false means `ignore`.", default=True),
-        Setting("table.expand.json.payload", Type.BOOLEAN, "Whether a JSON object becomes a struct.", default=False),
-        Setting(
+        TABLE_FIELDS_ADDITIONAL_ERROR_ON_MISSING := Setting(
+            "table.fields.additional.error.on.missing", Type.BOOLEAN, "Older: false means `ignore`.", default=True
+        ),
+        TABLE_EXPAND_JSON_PAYLOAD := Setting(
+            "table.expand.json.payload", Type.BOOLEAN, "Whether a JSON object becomes a struct.", default=False
+        ),
+        TABLE_JSON_PAYLOAD_NULL_BEHAVIOR := Setting(
             "table.json.payload.null.behavior",
             Type.STRING,
             "What becomes of its nulls.",
             default="ignore",
             choices=("ignore", "optional_bytes"),
         ),
-        Setting(
+        TABLE_JSON_PAYLOAD_EMPTY_ARRAY_BEHAVIOR := Setting(
             "table.json.payload.empty.array.behavior",
             Type.STRING,
             "What becomes of its empty arrays.",
             default="ignore",
             choices=("ignore", "optional_string"),
         ),
-        Setting("field.name.adjustment.mode", Type.STRING, "How its names change.", "none", choices=NAME_ADJUSTMENTS),
-        Setting(
+        FIELD_NAME_ADJUSTMENT_MODE := Setting(
+            "field.name.adjustment.mode", Type.STRING, "How its names change.", "none", choices=NAME_ADJUSTMENTS
+        ),
+        TABLE_OP_INVALID_BEHAVIOR := Setting(
             "table.op.invalid.behavior",
             Type.STRING,
             "Whether an update is logged and dropped, or is an error.",
@@ -89,10 +101,16 @@ class EventRouter(Transform):
             choices=("warn", "error", "fatal"),
             aliases=("debezium.op.invalid.behavior",),
         ),
-        Setting("route.by.field", Type.STRING, "The column for the topic.", default="aggregatetype"),
-        Setting("route.topic.regex", Type.STRING, "Matches its value.", "(?<routedByValue>.*)", validator=Regex),
-        Setting("route.topic.replacement", Type.STRING, "The topic.", default="outbox.event.${routedByValue}"),
-        Setting("route.tombstone.on.empty.payload", Type.BOOLEAN, "Whether an empty payload is a tombstone.", False),
+        ROUTE_BY_FIELD := Setting("route.by.field", Type.STRING, "The column for the topic.", default="aggregatetype"),
+        ROUTE_TOPIC_REGEX := Setting(
+            "route.topic.regex", Type.STRING, "Matches its value.", "(?<routedByValue>.*)", validator=Regex
+        ),
+        ROUTE_TOPIC_REPLACEMENT := Setting(
+            "route.topic.replacement", Type.STRING, "The topic.", default="outbox.event.${routedByValue}"
+        ),
+        ROUTE_TOMBSTONE_ON_EMPTY_PAYLOAD := Setting(
+            "route.tombstone.on.empty.payload", Type.BOOLEAN, "Whether an empty payload is a tombstone.", False
+        ),
         *ignored("table.field.event.type", "add the column with table.fields.additional.placement"),
         *ignored(
             "tracing.span.context.field, tracing.operation.name, tracing.with.context.field.only",
@@ -103,21 +121,24 @@ class EventRouter(Transform):
     def __init__(self, config: Values) -> None:
         self._config = config
         self._columns = {
-            role: text(config, f"table.field.event.{role}")
-            for role in ("id", "key", "payload", "timestamp", "schema.version")
+            "id": text(config, self.EVENT_ID),
+            "key": text(config, self.EVENT_KEY),
+            "payload": text(config, self.EVENT_PAYLOAD),
+            "timestamp": text(config, self.EVENT_TIMESTAMP),
+            "schema.version": text(config, self.EVENT_SCHEMA_VERSION),
         }
-        self._placements = _placements(config["table.fields.additional.placement"])
+        self._placements = _placements(config[self.TABLE_FIELDS_ADDITIONAL_PLACEMENT])
         self._skips_missing = (
-            config["table.field.additional.missing"] == "ignore"
-            or not config["table.fields.additional.error.on.missing"]
+            config[self.TABLE_FIELD_ADDITIONAL_MISSING] == "ignore"
+            or not config[self.TABLE_FIELDS_ADDITIONAL_ERROR_ON_MISSING]
         )
         self._has_envelope = any(placement.place == "envelope" for placement in self._placements)
-        self._topic = renamer(config, "route.topic.regex", "route.topic.replacement")
+        self._topic = renamer(config, self.ROUTE_TOPIC_REGEX, self.ROUTE_TOPIC_REPLACEMENT)
         self._envelope_schema = lru_cache(CACHE_SIZE)(self._compile_envelope)
         self._expansion = JsonExpansion(
-            keeps_nulls=config["table.json.payload.null.behavior"] != "ignore",
-            keeps_empty_arrays=config["table.json.payload.empty.array.behavior"] != "ignore",
-            rename=partial(adjusted_field_name, mode=config["field.name.adjustment.mode"]),
+            keeps_nulls=config[self.TABLE_JSON_PAYLOAD_NULL_BEHAVIOR] != "ignore",
+            keeps_empty_arrays=config[self.TABLE_JSON_PAYLOAD_EMPTY_ARRAY_BEHAVIOR] != "ignore",
+            rename=partial(adjusted_field_name, mode=config[self.FIELD_NAME_ADJUSTMENT_MODE]),
         )
 
     def __call__(self, record: Record) -> Record | None:
@@ -133,8 +154,8 @@ class EventRouter(Transform):
 
     def _event(self, record: Record, row: Fields, schema: DataType) -> Record:
         columns = self._columns
-        if (route := column(row, schema, text(self._config, "route.by.field"), "string")) is None:
-            raise ValueError(f"the column {self._config['route.by.field']} is null, so the event has no topic")
+        if (route := column(row, schema, text(self._config, self.ROUTE_BY_FIELD), "string")) is None:
+            raise ValueError(f"the column {self._config[self.ROUTE_BY_FIELD]} is null, so the event has no topic")
         headers: list[Header] = [Header("id", column(row, schema, columns["id"]), field_type(schema, columns["id"]))]
         partition, extras = None, {}
         for name, place, alias in self._present(schema):
@@ -168,9 +189,9 @@ class EventRouter(Transform):
         name = self._columns["payload"]
         payload, payload_schema = column(row, schema, name), field_type(schema, name)
         is_empty = payload is None or (isinstance(payload, str) and not payload.strip())
-        if is_empty and self._config["route.tombstone.on.empty.payload"]:
+        if is_empty and self._config[self.ROUTE_TOMBSTONE_ON_EMPTY_PAYLOAD]:
             return None, None
-        if self._config["table.expand.json.payload"] and isinstance(payload, str):
+        if self._config[self.TABLE_EXPAND_JSON_PAYLOAD] and isinstance(payload, str):
             try:
                 payload, payload_schema = self._expansion.expand(payload, name)
             except ValueError as error:
@@ -199,6 +220,6 @@ class EventRouter(Transform):
         return epoch_milliseconds(value)
 
     def _report_update(self, topic: str) -> None:
-        if (level := _LOG_LEVELS.get(self._config["table.op.invalid.behavior"])) is None:
+        if (level := _LOG_LEVELS.get(self._config[self.TABLE_OP_INVALID_BEHAVIOR])) is None:
             raise ValueError(f"a row of the outbox table {topic} was updated")
         logger.log(level, "dropping an update of the outbox table %s", topic)

@@ -24,20 +24,24 @@ class PartitionRouting(Transform):
     """Chooses the partition of a source's change event by a hash of some of its fields."""
 
     settings = Definition(
-        Setting(
+        PARTITION_PAYLOAD_FIELDS := Setting(
             "partition.payload.fields",
             Type.LIST,
             "Paths such as `source.table` or `change.name`, where `change` is `before` in a delete and else `after`.",
             required=True,
         ),
-        Setting("partition.topic.num", Type.INT, "The number of partitions.", required=True, minimum=1),
-        Setting("partition.hash.function", Type.STRING, "The hash function.", "java", choices=("java", "murmur")),
+        PARTITION_TOPIC_NUM := Setting(
+            "partition.topic.num", Type.INT, "The number of partitions.", required=True, minimum=1
+        ),
+        PARTITION_HASH_FUNCTION := Setting(
+            "partition.hash.function", Type.STRING, "The hash function.", "java", choices=("java", "murmur")
+        ),
     )
 
     def __init__(self, config: Values) -> None:
-        self._paths = [[name.strip() for name in path.split(".")] for path in config["partition.payload.fields"]]
-        self._partitions = config["partition.topic.num"]
-        self._hash = _hash_code if config["partition.hash.function"] == "java" else _murmur_hash
+        self._paths = [[name.strip() for name in path.split(".")] for path in config[self.PARTITION_PAYLOAD_FIELDS]]
+        self._partitions = config[self.PARTITION_TOPIC_NUM]
+        self._hash = _hash_code if config[self.PARTITION_HASH_FUNCTION] == "java" else _murmur_hash
 
     def __call__(self, record: Record) -> Record:
         event, schema = record.value, record.value_schema

@@ -47,25 +47,25 @@ class TimezoneConverter(Transform):
     """Gives zoned times another offset, and reads timestamps without a zone as local times of that zone."""
 
     settings = Definition(
-        Setting(
+        CONVERTED_TIMEZONE := Setting(
             "converted.timezone", Type.STRING, "Such as `Europe/Paris` or `+02:00`.", required=True, validator=zone_of
         ),
-        Setting(
+        INCLUDE_LIST := Setting(
             "include.list",
             Type.LIST,
             "What to convert: `source:TABLE` or `topic:TOPIC`, each with an optional `:FIELD`. By default all columns.",
             default=(),
             validator=_rules,
         ),
-        Setting("exclude.list", Type.LIST, "What not to convert.", default=(), validator=_rules),
+        EXCLUDE_LIST := Setting("exclude.list", Type.LIST, "What not to convert.", default=(), validator=_rules),
     )
 
     def __init__(self, config: Values) -> None:
-        if config["include.list"] and config["exclude.list"]:
-            raise config.error("exclude.list", "it cannot be combined with include.list")
-        self._zone = zone_of(text(config, "converted.timezone"))
-        self._includes = bool(config["include.list"])
-        self._rules = _rules(config["include.list"] or config["exclude.list"])
+        if config[self.INCLUDE_LIST] and config[self.EXCLUDE_LIST]:
+            raise config.error(self.EXCLUDE_LIST, "it cannot be combined with include.list")
+        self._zone = zone_of(text(config, self.CONVERTED_TIMEZONE))
+        self._includes = bool(config[self.INCLUDE_LIST])
+        self._rules = _rules(config[self.INCLUDE_LIST] or config[self.EXCLUDE_LIST])
         self._conversion = lru_cache(CACHE_SIZE)(self._compile)
 
     def __call__(self, record: Record) -> Record:

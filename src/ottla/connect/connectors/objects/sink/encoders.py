@@ -16,9 +16,16 @@ from typing import IO, Any, Final, NamedTuple
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.connect.api import DataType, PermanentError, Values, struct_of
+from ottla.connect.api import DataType, PermanentError, Setting, Values, struct_of
 from ottla.connect.connectors.objects.providers import Provider
-from ottla.connect.connectors.objects.settings import format_of, given, separator_of
+from ottla.connect.connectors.objects.settings import (
+    FORMAT_BYTEARRAY_EXTENSION,
+    FORMAT_BYTEARRAY_SEPARATOR,
+    format_of,
+    given,
+    separator_of,
+)
+from ottla.connect.connectors.objects.sink import settings
 from ottla.connect.converters.json_converter import JsonCodec
 from ottla.formats.types.connect_text import to_text
 from ottla.formats.types.json_values import schemaless_json
@@ -49,13 +56,13 @@ class Encoder(Struct, frozen=True):
 class Format:
     """The format that one of the settings `format.class`, `keys.format.class` and `headers.format.class` names."""
 
-    def __init__(self, config: Values, provider: Provider, setting: str) -> None:
+    def __init__(self, config: Values, provider: Provider, setting: Setting[str]) -> None:
         self._config = config
         self._setting = setting
         self._name = format_of(config[setting])
         self._gzip_level: int | None = None
         if config[provider.compression] == "gzip":
-            self._gzip_level = given(config, "s3.compression.level", -1)
+            self._gzip_level = given(config, settings.S3_COMPRESSION_LEVEL, -1)
         self.encoder = lru_cache(_SCHEMAS_MAX)(self._compile)
         """Returns the encoder for a result of ``schema_of``. Raises ``ValueError`` or ``PermanentError``."""
         self.extension = self._extension()
@@ -70,10 +77,10 @@ class Format:
         if self._name == "AvroFormat":
             return ".avro"
         if self._name == "ParquetFormat":
-            codec = self._config["parquet.codec"]
+            codec = self._config[settings.PARQUET_CODEC]
             return _PARQUET_INFIXES.get(codec, f".{codec}") + ".parquet"
         extensions = {"JsonFormat": ".json", "CsvFormat": ".csv", "StringFormat": ".txt"}
-        plain: str = extensions.get(self._name, self._config["format.bytearray.extension"])
+        plain: str = extensions.get(self._name, self._config[FORMAT_BYTEARRAY_EXTENSION])
         return plain if self._gzip_level is None else f"{plain}.gz"
 
     def _compile(self, schema: DataType | None) -> Encoder:
@@ -82,7 +89,7 @@ class Format:
             schema = replace(schema, optional=False, default=None)  # Readers of tables expect records, not unions.
         match self._name:
             case "JsonFormat":
-                codec = JsonCodec(schemas=False, decimals_as_numbers=config["json.decimal.format"] == "NUMERIC")
+                codec = JsonCodec(schemas=False, decimals_as_numbers=config[settings.JSON_DECIMAL_FORMAT] == "NUMERIC")
                 return self._stream(lambda value: (codec.to_bytes("", value, schema) or b"null") + b"\n")
             case "CsvFormat" if schema is not None and schema.kind == "struct":
                 names = [field.name for field in schema.fields]
@@ -90,18 +97,18 @@ class Format:
             case "CsvFormat":
                 return self._stream(lambda value: _csv_line([value]), _csv_line(["value"]))
             case "ByteArrayFormat" | "StringFormat":
-                return self._stream(partial(_raw, separator_of(config["format.bytearray.separator"])))
+                return self._stream(partial(_raw, separator_of(config[FORMAT_BYTEARRAY_SEPARATOR])))
         if schema is None:
             # Not a bad record: the error policy would discard the whole topic.
             raise PermanentError(f"{self._setting} is {self._name}, which needs a converter that has schemas")
         if self._name == "AvroFormat":
             from ottla.connect.connectors.objects.avro_files import write_avro  # noqa: PLC0415 - slow
 
-            declared = declare_avro(schema, connect=config["connect.meta.data"])
-            return Encoder(declared.encode, partial(write_avro, declared.text, config["avro.codec"]))
+            declared = declare_avro(schema, connect=config[settings.CONNECT_META_DATA])
+            return Encoder(declared.encode, partial(write_avro, declared.text, config[settings.AVRO_CODEC]))
         from ottla.connect.connectors.objects.parquet import ParquetRows  # noqa: PLC0415 - needs an extra
 
-        rows = ParquetRows(schema, config["parquet.codec"])
+        rows = ParquetRows(schema, config[settings.PARQUET_CODEC])
         return Encoder(rows.encode, rows.write)
 
     def _stream(self, encode: Callable[[Any], bytes], header: bytes = b"") -> Encoder:

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 from ottla.connect.api import DataType, SinkRecord, TopicPartition, Values
 from ottla.connect.connectors.objects.headers import HEADERS_SCHEMA, stored_headers
 from ottla.connect.connectors.objects.providers import Provider
-from ottla.connect.connectors.objects.settings import given
+from ottla.connect.connectors.objects.settings import FORMAT_CLASS, given
+from ottla.connect.connectors.objects.sink import settings
 from ottla.connect.connectors.objects.sink.buffers import Buffer, Extent, OpenFile, OpenObject, Spool
 from ottla.connect.connectors.objects.sink.encoders import Encoder, Format
 from ottla.connect.connectors.objects.sink.journal import Entry, Journal, consumed_timestamp
@@ -32,15 +33,17 @@ class Layout:
     def __init__(self, config: Values, provider: Provider) -> None:
         self.config = config
         self.partitioner = Partitioner(config)
-        self.values = Format(config, provider, "format.class")
-        self.keys = Format(config, provider, "keys.format.class") if config["store.kafka.keys"] else None
-        self.headers = Format(config, provider, "headers.format.class") if config["store.kafka.headers"] else None
+        self.values = Format(config, provider, FORMAT_CLASS)
+        self.keys = Format(config, provider, settings.KEYS_FORMAT_CLASS) if config[settings.STORE_KAFKA_KEYS] else None
+        self.headers = (
+            Format(config, provider, settings.HEADERS_FORMAT_CLASS) if config[settings.STORE_KAFKA_HEADERS] else None
+        )
 
     def tags(self, entry: Entry, records: int) -> dict[str, str]:
-        if not given(self.config, "s3.object.tagging", False):
+        if not given(self.config, settings.S3_OBJECT_TAGGING, False):
             return {}
         tags = {"startOffset": entry.ranges[0], "endOffset": entry.ranges[-1] - 1, "recordCount": records}
-        pairs = self.config["s3.object.tagging.key.value.pairs"]
+        pairs = self.config[settings.S3_OBJECT_TAGGING_KEY_VALUE_PAIRS]
         return {name: str(number) for name, number in tags.items()} | dict(pair.split(":", 1) for pair in pairs)
 
 
@@ -76,9 +79,11 @@ class PartitionWriter:
     def encode(self, record: SinkRecord, now_ms: int) -> Encoded:
         """Encode a record without buffering it. Raises what the encoders raise for one that cannot be written."""
         layout, timestamp_ms = self._layout, now_ms
-        if record.value is not None and (layout.partitioner.is_time_based or self._config["rotate.interval.ms"] > 0):
+        if record.value is not None and (
+            layout.partitioner.is_time_based or self._config[settings.ROTATE_INTERVAL_MS] > 0
+        ):
             timestamp_ms = layout.partitioner.timestamp(record, now_ms)
-        elif self._config["timestamp.extractor"] != "Wallclock":
+        elif self._config[settings.TIMESTAMP_EXTRACTOR] != "Wallclock":
             timestamp_ms = self.buffer.timestamp_ms if self.buffer else record.timestamp_ms or now_ms
         encoded = Encoded(record, layout.partitioner.directory(record, timestamp_ms), timestamp_ms, [], [])
 
@@ -106,7 +111,7 @@ class PartitionWriter:
             files = [OpenFile(extension, encoder, buffer.spool) for extension, encoder in encoded.files]
             buffer.objects[directory] = OpenObject(files, consumed_timestamp(record))
         buffer.append(directory, record.offset, encoded.data)
-        if buffer.records >= self._config["flush.size"]:
+        if buffer.records >= self._config[settings.FLUSH_SIZE]:
             self.rotate(outbox)
 
     def rotate(self, outbox: Spool) -> None:
@@ -156,7 +161,7 @@ class PartitionWriter:
         return schema
 
     def _projected(self, value: Any, schema: DataType | None) -> tuple[Any, DataType | None]:
-        current, compatibility = self._value_schema, self._config["schema.compatibility"]
+        current, compatibility = self._value_schema, self._config[settings.SCHEMA_COMPATIBILITY]
         if compatibility == "NONE" or schema is None or current is None or schema == current:
             return value, schema
         project = _projection(schema, current, drops_fields=compatibility == "FORWARD")
@@ -164,20 +169,24 @@ class PartitionWriter:
 
     def _needs_rotation(self, buffer: Buffer, encoded: Encoded, now_ms: int) -> bool:
         config, open_object = self._config, buffer.objects.get(encoded.directory)
-        interval_ms = config["rotate.interval.ms"]
+        interval_ms = config[settings.ROTATE_INTERVAL_MS]
         if now_ms >= buffer.due_ms or 0 < interval_ms <= encoded.timestamp_ms - buffer.timestamp_ms:
             return True
         if open_object is not None:
             return [(file.extension, file.encoder) for file in open_object.files] != encoded.files
-        if interval_ms > 0 and self._layout.partitioner.is_time_based and config["rotate.file.on.partition.change"]:
+        if (
+            interval_ms > 0
+            and self._layout.partitioner.is_time_based
+            and config[settings.ROTATE_FILE_ON_PARTITION_CHANGE]
+        ):
             return True
-        open_max: int = config["partitioner.max.open.files"]
+        open_max: int = config[settings.PARTITIONER_MAX_OPEN_FILES]
         return len(buffer.objects) >= (open_max if open_max > 0 else _OPEN_OBJECTS_MAX)
 
     def _due_ms(self, now_ms: int) -> float:
         config, due_ms = self._config, math.inf
-        if config["rotate.schedule.interval.ms"] > 0:
-            due_ms = self._layout.partitioner.next_rotation_ms(now_ms, config["rotate.schedule.interval.ms"])
-        if config["rotate.interval.ms"] > 0 and config["timestamp.extractor"] == "Wallclock":
-            due_ms = min(due_ms, now_ms + config["rotate.interval.ms"])
+        if config[settings.ROTATE_SCHEDULE_INTERVAL_MS] > 0:
+            due_ms = self._layout.partitioner.next_rotation_ms(now_ms, config[settings.ROTATE_SCHEDULE_INTERVAL_MS])
+        if config[settings.ROTATE_INTERVAL_MS] > 0 and config[settings.TIMESTAMP_EXTRACTOR] == "Wallclock":
+            due_ms = min(due_ms, now_ms + config[settings.ROTATE_INTERVAL_MS])
         return due_ms

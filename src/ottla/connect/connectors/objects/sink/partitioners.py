@@ -10,7 +10,15 @@ from functools import lru_cache
 from typing import Any, Final
 
 from ottla.connect.api import ConfigError, SinkRecord, TopicPartition, Values
-from ottla.connect.connectors.objects.settings import check_path, given
+from ottla.connect.connectors.objects.settings import (
+    DIRECTORY_DELIM,
+    FILE_DELIM,
+    TOMBSTONE_ENCODED_PARTITION,
+    TOPICS_DIR,
+    check_path,
+    given,
+)
+from ottla.connect.connectors.objects.sink import settings
 from ottla.connect.connectors.objects.sink.joda import joda_formatter
 from ottla.formats.java.datetimes.zones import zone_of
 from ottla.formats.types.connect_text import to_text
@@ -18,13 +26,6 @@ from ottla.formats.types.debezium import logical_type
 from ottla.formats.types.model import DataType
 from ottla.formats.types.temporal import EPOCH, epoch_milliseconds, timestamp_of
 
-PARTITIONERS: Final = (
-    "DefaultPartitioner",
-    "FieldPartitioner",
-    "TimeBasedPartitioner",
-    "DailyPartitioner",
-    "HourlyPartitioner",
-)
 _HOUR_MS: Final = 3_600_000
 _DAY_MS: Final = 24 * _HOUR_MS
 _DAY_PATTERN: Final = "'year'=YYYY/'month'=MM/'day'=dd"
@@ -56,13 +57,13 @@ class Partitioner:
     def __init__(self, config: Values) -> None:
         """Raises ``ConfigError``."""
         self._config = config
-        self._zone = zone_of(config["timezone"] or "UTC")
-        self._delimiter: str = config["directory.delim"]
-        self._kind: str = config["partitioner.class"].rpartition(".")[2]
-        self._affix = given(config, "s3.schema.partition.affix.type", "NONE")
+        self._zone = zone_of(config[settings.TIMEZONE] or "UTC")
+        self._delimiter: str = config[DIRECTORY_DELIM]
+        self._kind: str = config[settings.PARTITIONER_CLASS].rpartition(".")[2]
+        self._affix = given(config, settings.S3_SCHEMA_PARTITION_AFFIX_TYPE, "NONE")
         self._joined = lru_cache(1024)(self._join)
         self.is_time_based = self._kind not in ("DefaultPartitioner", "FieldPartitioner")
-        if self._kind == "FieldPartitioner" and not config["partition.field.name"]:
+        if self._kind == "FieldPartitioner" and not config[settings.PARTITION_FIELD_NAME]:
             raise ConfigError("partition.field.name", "FieldPartitioner needs at least one field")
         if self.is_time_based:
             pattern, self._duration_ms = self._time_settings()
@@ -70,7 +71,7 @@ class Partitioner:
 
     def timestamp(self, record: SinkRecord, now_ms: int) -> int:
         """Return the time of a record in milliseconds, as `timestamp.extractor` defines it."""
-        extractor = self._config["timestamp.extractor"]
+        extractor = self._config[settings.TIMESTAMP_EXTRACTOR]
         if extractor == "Wallclock":
             return now_ms
         if extractor == "RecordField":
@@ -82,12 +83,12 @@ class Partitioner:
     def directory(self, record: SinkRecord, timestamp_ms: int) -> str:
         """Return the whole directory of a record's object."""
         if record.value is None:
-            return self._joined(record.topic, self._config["tombstone.encoded.partition"])
+            return self._joined(record.topic, self._config[TOMBSTONE_ENCODED_PARTITION])
         if self.is_time_based:
             local_ms = timestamp_ms + 1000 * self._zone.offset_at(timestamp_ms)
             parts = [self._format_time(local_ms - local_ms % self._duration_ms)]
         elif self._kind == "FieldPartitioner":
-            parts = [_field_directory(record, name) for name in self._config["partition.field.name"]]
+            parts = [_field_directory(record, name) for name in self._config[settings.PARTITION_FIELD_NAME]]
         else:
             parts = [f"partition={record.partition}"]
         if self._affix != "NONE":
@@ -97,8 +98,8 @@ class Partitioner:
 
     def stem(self, directory: str, partition: TopicPartition, offset: int) -> str:
         """Return a name without its extension. It has the consumed topic, so routed topics cannot collide."""
-        digits = str(offset).zfill(self._config["filename.offset.zero.pad.width"])
-        return directory + self._delimiter + str(self._config["file.delim"]).join((*map(str, partition), digits))
+        digits = str(offset).zfill(self._config[settings.FILENAME_OFFSET_ZERO_PAD_WIDTH])
+        return directory + self._delimiter + str(self._config[FILE_DELIM]).join((*map(str, partition), digits))
 
     def next_rotation_ms(self, now_ms: int, interval_ms: int) -> int:
         """Return the next multiple of an interval after local midnight. The schedule starts over each day."""
@@ -107,7 +108,7 @@ class Partitioner:
         return now_ms - since_midnight + (min(due, _DAY_MS) if interval_ms < _DAY_MS else due)
 
     def _join(self, topic: str, *parts: str) -> str:
-        path = self._delimiter.join(filter(None, (self._config["topics.dir"].strip("/ "), escaped(topic), *parts)))
+        path = self._delimiter.join(filter(None, (self._config[TOPICS_DIR].strip("/ "), escaped(topic), *parts)))
         check_path(path)
         encoded = path.encode()
         if len(encoded) > _DIRECTORY_BYTES_MAX or max(map(len, encoded.split(b"/"))) > _SEGMENT_BYTES_MAX:
@@ -118,16 +119,16 @@ class Partitioner:
         if self._kind in _FIXED:
             pattern, duration_ms = _FIXED[self._kind]
             return pattern.replace("/", self._delimiter), duration_ms
-        if self._config["partition.duration.ms"] <= 0:
+        if self._config[settings.PARTITION_DURATION_MS] <= 0:
             raise ConfigError("partition.duration.ms", "TimeBasedPartitioner needs a positive duration")
-        return self._config["path.format"], self._config["partition.duration.ms"]
+        return self._config[settings.PATH_FORMAT], self._config[settings.PARTITION_DURATION_MS]
 
     def _time_formatter(self, pattern: str) -> Callable[[int], str]:
         def format_local(local_ms: int) -> str:
             return format_time(timestamp_of(local_ms).replace(tzinfo=self._zone.rules)).strip("/")
 
         try:
-            format_time = joda_formatter(pattern, self._config["locale"])
+            format_time = joda_formatter(pattern, self._config[settings.LOCALE])
             if not format_local(0):
                 raise ValueError("TimeBasedPartitioner needs a pattern")
             check_path(format_local(0))
@@ -136,7 +137,7 @@ class Partitioner:
         return format_local
 
     def _field_time(self, record: SinkRecord) -> int:
-        name = self._config["timestamp.field"]
+        name = self._config[settings.TIMESTAMP_FIELD]
         value, schema = _field(record, name)
         if value is not None and schema is not None and (logical := logical_type(schema)):
             value = logical[1](value)

@@ -9,8 +9,10 @@ from time import sleep
 from typing import Final
 
 from ottla.connect.api import RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
+from ottla.connect.api.connector_settings import ERRORS_DEADLETTERQUEUE_TOPIC_NAME, ERRORS_TOLERANCE
 from ottla.connect.connectors.objects.providers import Provider
-from ottla.connect.connectors.objects.settings import STATE_DIRECTORY
+from ottla.connect.connectors.objects.settings import STATE_DIRECTORY, TOPICS_DIR
+from ottla.connect.connectors.objects.sink import settings
 from ottla.connect.connectors.objects.sink.buffers import Spool
 from ottla.connect.connectors.objects.sink.journal import Journal
 from ottla.connect.connectors.objects.sink.partition import Layout, PartitionWriter
@@ -90,15 +92,15 @@ class ObjectSinkTask(SinkTask):
             writer.discard()
 
     def _open_journal(self, partition: TopicPartition, committed: int) -> Journal:
-        directory = f"{self._config['topics.dir'].strip('/ ')}/{STATE_DIRECTORY}".lstrip("/")
+        directory = f"{self._config[TOPICS_DIR].strip('/ ')}/{STATE_DIRECTORY}".lstrip("/")
         name = f"{directory}/{escaped(self._context.name)}/{escaped(partition.topic)}/_{partition.partition}.journal"
         return Journal(self._bucket, name, committed)
 
     def _accepts_tombstone(self, record: SinkRecord) -> bool:
         config = self._config
-        behavior: str = config["behavior.on.null.values"]
-        has_queue = config["errors.tolerance"] == "all" and config["errors.deadletterqueue.topic.name"].strip()
-        if behavior == "fail" or (behavior == "ignore" and config["report.null.values.to.dlq"] and has_queue):
+        behavior: str = config[settings.BEHAVIOR_ON_NULL_VALUES]
+        has_queue = config[ERRORS_TOLERANCE] == "all" and config[ERRORS_DEADLETTERQUEUE_TOPIC_NAME].strip()
+        if behavior == "fail" or (behavior == "ignore" and config[settings.REPORT_NULL_VALUES_TO_DLQ] and has_queue):
             remedy = "; set it to ignore to skip tombstones" if behavior == "fail" else ""
             reason = f"it is a tombstone, and behavior.on.null.values is {behavior}{remedy}"
             self._context.report(record, ValueError(reason))
@@ -106,7 +108,7 @@ class ObjectSinkTask(SinkTask):
 
     def _limit_buffers(self) -> None:
         buffers = {writer: writer.buffer for writer in self._writers.values() if writer.buffer}
-        while sum(buffer.size for buffer in buffers.values()) > self._config["ottla.buffer.bytes.max"]:
+        while sum(buffer.size for buffer in buffers.values()) > self._config[settings.BUFFER_BYTES_MAX]:
             largest = max(buffers, key=lambda writer: buffers[writer].size)
             largest.rotate(self._outbox)
             del buffers[largest]
@@ -139,5 +141,5 @@ class ObjectSinkTask(SinkTask):
             raise ObjectStoreError(f"another task has written a journal of this one: {error}") from None
         except ObjectStoreError as error:
             if error.retriable:
-                raise RetriableError(str(error), backoff_ms=self._config["retry.backoff.ms"]) from None
+                raise RetriableError(str(error), backoff_ms=self._config[settings.RETRY_BACKOFF_MS]) from None
             raise

@@ -12,6 +12,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Values, struct_of
+from ottla.connect.connectors.objects.source import settings
+from ottla.connect.connectors.objects.source.settings import separator_code
 from ottla.formats.csv.assembler import RowAssembler
 from ottla.formats.csv.layout import DELIMITERS, SAMPLE_LINES, detect_layout
 from ottla.formats.csv.options import CsvFormat
@@ -29,19 +31,19 @@ class CsvRows:
 
     def __init__(self, config: Values) -> None:
         self._config = config
-        self._quote: int = config["csv.quote.char"]
+        self._quote: int = config[settings.CSV_QUOTE_CHAR]
         self._splitter = Splitter(
             Dialect(delimiter=chr(separator_code(config)), quote=chr(self._quote), line_ends="\n")
         )
-        default = "NEITHER" if config["mode"] == "GENERIC" else "EMPTY_SEPARATORS"
-        nulls = config["csv.null.field.indicator"] or default
+        default = "NEITHER" if config[settings.MODE] == "GENERIC" else "EMPTY_SEPARATORS"
+        nulls = config[settings.CSV_NULL_FIELD_INDICATOR] or default
         self._empty = None if nulls in ("EMPTY_SEPARATORS", "BOTH") else ""
         self._empty_quotes = None if nulls in ("EMPTY_QUOTES", "BOTH") else ""
         self._schema: DataType | None = None
 
     def records(self, lines: Iterator[tuple[int, bytes]], bytes_max: int) -> Iterator[NumberedRow]:
         """Yield the text of each row but the header, after its first line number. Raises ``ValueError``."""
-        last_skipped = deque(islice(lines, self._config["csv.skip.lines"]), maxlen=1)
+        last_skipped = deque(islice(lines, self._config[settings.CSV_SKIP_LINES]), maxlen=1)
         rows = self._rows(lines, bytes_max)
         head = list(islice(rows, 1))
         # An object whose lines end with CR is one row, which would pass for a header without any data.
@@ -51,10 +53,10 @@ class CsvRows:
                 raise ValueError("its lines end with CR, but must end with LF or CR LF")
         rows = chain(head, rows)
         # The sink's objects have no titles.
-        if self._config["mode"] == "GENERIC" and self._config["csv.first.row.as.header"]:
+        if self._config[settings.MODE] == "GENERIC" and self._config[settings.CSV_FIRST_ROW_AS_HEADER]:
             rows = self._checked(rows)
         for number, data in rows:
-            if self._schema is None and self._config["csv.first.row.as.header"]:
+            if self._schema is None and self._config[settings.CSV_FIRST_ROW_AS_HEADER]:
                 if data:
                     self._name_columns([name or "" for name in self._cells(data)])
             elif data or (self._schema is not None and len(self._schema.fields) == 1):
@@ -91,7 +93,9 @@ class CsvRows:
     def _check_layout(self, sample: Sequence[NumberedRow]) -> None:
         """Raise ``ValueError`` for a title or another separator. Adapting would change what offsets count."""
         rows = [(number, data) for number, data in sample if data.strip(b"\r")]
-        texts = [data.decode(self._config["csv.file.charset"], "replace").rstrip("\r") + "\n" for _, data in rows]
+        texts = [
+            data.decode(self._config[settings.CSV_FILE_CHARSET], "replace").rstrip("\r") + "\n" for _, data in rows
+        ]
         dialect = self._splitter.dialect
         # These are guesses, so a setting that the user has given overrules them.
         if "csv.separator.char" not in self._config.keys:
@@ -161,7 +165,7 @@ class CsvRows:
 
     def _cells(self, data: bytes) -> Sequence[str | None]:
         # Python's csv module ends lines with CR CR LF on Windows, if its file is opened as text.
-        cells, quoted_indexes = self._splitter.split(data.decode(self._config["csv.file.charset"]).rstrip("\r"))
+        cells, quoted_indexes = self._splitter.split(data.decode(self._config[settings.CSV_FILE_CHARSET]).rstrip("\r"))
         if all(cells):
             return cells
         quoted = set(quoted_indexes)
@@ -170,8 +174,3 @@ class CsvRows:
 
 def _without_line_end(text: str) -> bytes:
     return text.removesuffix("\n").removesuffix("\r").encode("latin-1")
-
-
-def separator_code(config: Values) -> int:
-    """Return the code of the separator, for which 0 means a tab."""
-    return int(config["csv.separator.char"]) or ord("\t")

@@ -9,8 +9,14 @@ from typing import Any, Final, NamedTuple
 from msgspec import Struct
 
 from ottla.connect.api import SourceContext, SourceOffset, SourcePartition, Values
+from ottla.connect.connectors.objects import settings
 from ottla.connect.connectors.objects.settings import STATE_DIRECTORY, format_of
-from ottla.connect.connectors.objects.source.settings import topic_patterns
+from ottla.connect.connectors.objects.source.settings import (
+    FILE_DISCOVERY_STARTING_TIMESTAMP,
+    MODE,
+    TOPIC_REGEX_LIST,
+    topic_patterns,
+)
 from ottla.runtime.buckets.bucket import Bucket, StoredObject
 
 SCAN_OBJECTS_MAX: Final = 10_000
@@ -52,11 +58,11 @@ class Listing:
 
     def __init__(self, config: Values, context: SourceContext, bucket: Bucket) -> None:
         self._config, self._context, self._bucket = config, context, bucket
-        self._directory: str = config["topics.dir"].strip("/ ")
-        self._format = format_of(config["format.class"])
-        self._patterns = topic_patterns(config["topic.regex.list"])
+        self._directory: str = config[settings.TOPICS_DIR].strip("/ ")
+        self._format = format_of(config[settings.FORMAT_CLASS])
+        self._patterns = topic_patterns(config[TOPIC_REGEX_LIST])
         self._offsets = {_key(partition): offset for partition, offset in context.offsets()}
-        directory, file = re.escape(config["directory.delim"]), re.escape(config["file.delim"])
+        directory, file = re.escape(config[settings.DIRECTORY_DELIM]), re.escape(config[settings.FILE_DELIM])
         self._backup_name = re.compile(
             rf"(.*{directory})([\w.-]+){file}(\d{{1,9}}){file}(\d+)(?:\.(keys|headers))?(\.[^/]+)", re.ASCII
         )
@@ -68,7 +74,7 @@ class Listing:
 
     def scan(self) -> list[Work]:
         """Return the next unfinished work, in the order in which to read it."""
-        if self._config["mode"] == "GENERIC":
+        if self._config[MODE] == "GENERIC":
             return nsmallest(SCAN_OBJECTS_MAX, self._generic(), key=lambda work: work.source_partition["object"])
         return list(self._backups())
 
@@ -82,8 +88,8 @@ class Listing:
         self._context.advance(work.source_partition, offset)
 
     def _objects(self) -> Iterator[StoredObject]:
-        journals, since_ms = f"/{STATE_DIRECTORY}/", self._config["file.discovery.starting.timestamp"]
-        directory = self._directory if self._config["directory.delim"] == "/" else ""
+        journals, since_ms = f"/{STATE_DIRECTORY}/", self._config[FILE_DISCOVERY_STARTING_TIMESTAMP]
+        directory = self._directory if self._config[settings.DIRECTORY_DELIM] == "/" else ""
         for stored in self._bucket.list(directory):
             is_wanted = stored.size and stored.modified_ms >= since_ms and stored.name.startswith(self._directory)
             if is_wanted and journals not in f"/{stored.name}":
@@ -136,9 +142,9 @@ class Listing:
 
     def _has_tombstones(self, file: _BackupFile) -> bool:
         """Any other keys without values are those of an upload in progress."""
-        delimiter = self._config["directory.delim"]
+        delimiter = self._config[settings.DIRECTORY_DELIM]
         return file.role == "keys" and file.directory.endswith(
-            f"{delimiter}{self._config['tombstone.encoded.partition']}{delimiter}"
+            f"{delimiter}{self._config[settings.TOMBSTONE_ENCODED_PARTITION]}{delimiter}"
         )
 
     def _format_of(self, file: _BackupFile) -> str:

@@ -8,8 +8,9 @@ from itertools import count
 from typing import IO, Any, Final, NamedTuple, cast
 
 from ottla.connect.api import DataType, Values
-from ottla.connect.connectors.objects.settings import separator_of
+from ottla.connect.connectors.objects.settings import FORMAT_BYTEARRAY_SEPARATOR, separator_of
 from ottla.connect.connectors.objects.source.csv_rows import CsvRows
+from ottla.connect.connectors.objects.source.settings import FORMAT_JSON_SCHEMA_ENABLE
 from ottla.connect.converters.json_converter import JsonCodec
 from ottla.runtime.buckets.bucket import Bucket, StoredObject
 from ottla.runtime.object_store import ObjectStoreError
@@ -75,10 +76,10 @@ def _items(file: IO[bytes], form: str, config: Values, *, is_compressed: bool) -
         records = rows.records(_text_lines(file), RECORD_BYTES_MAX)
         return _decoded(records, rows.decode)
     if form == "JsonFormat":
-        codec = JsonCodec(schemas=config["format.json.schema.enable"])
+        codec = JsonCodec(schemas=config[FORMAT_JSON_SCHEMA_ENABLE])
         lines = ((number, line) for number, line in _text_lines(file) if line.strip(_JSON_PADDING))
         return _decoded(lines, lambda line: codec.from_bytes("the line", line.strip(_JSON_PADDING)))
-    records = _split(file, separator_of(config["format.bytearray.separator"]))
+    records = _split(file, separator_of(config[FORMAT_BYTEARRAY_SEPARATOR]))
     return _decoded(records, lambda data: (data, _BYTES) if form == "ByteArrayFormat" else (data.decode(), _STRING))
 
 

@@ -11,6 +11,7 @@ from ottla.connect.connectors.objects.headers import restored_headers
 from ottla.connect.connectors.objects.providers import Provider
 from ottla.connect.connectors.objects.source.listing import Listing, Work
 from ottla.connect.connectors.objects.source.readers import Item, read_items
+from ottla.connect.connectors.objects.source.settings import BEHAVIOR_ON_ERROR, RECORD_BATCH_MAX_SIZE
 from ottla.runtime.buckets.bucket import Bucket
 from ottla.runtime.logging import get_logger
 from ottla.runtime.object_store import ObjectChangedError, ObjectNotFoundError, ObjectStoreError
@@ -32,7 +33,7 @@ class ObjectSourceTask(SourceTask):
     def __init__(self, config: Values, context: SourceContext, provider: Provider, bucket: Bucket) -> None:
         self._config, self._context, self._bucket = config, context, bucket
         self._listing = Listing(config, context, bucket)
-        self._scan_seconds = config[f"{provider.prefix}.poll.interval.ms"] / 1000
+        self._scan_seconds = config[provider.poll_interval] / 1000
         self._scan_at = 0.0
         self._pending: deque[Work] = deque()
         self._rows: Generator[Row, None, None] | None = None
@@ -76,7 +77,7 @@ class ObjectSourceTask(SourceTask):
     def _read(self, work: Work, records: list[SourceRecord], deadline: float) -> bool:
         """Add records, and return True if the work is done. The offset is advanced whatever interrupts it."""
         rows = self._rows = self._rows or self._open(work)
-        start, records_max = self._listing.items_read(work), self._config["record.batch.max.size"]
+        start, records_max = self._listing.items_read(work), self._config[RECORD_BATCH_MAX_SIZE]
         try:
             while len(records) < records_max and self._poll_bytes < _POLL_BYTES_MAX and time.monotonic() < deadline:
                 row, self._held = self._held or next(rows, None), None
@@ -127,11 +128,11 @@ class ObjectSourceTask(SourceTask):
         return True
 
     def _report(self, error: Exception, item: Item, name: str) -> None:
-        if self._config["behavior.on.error"] == "fail":
+        if self._config[BEHAVIOR_ON_ERROR] == "fail":
             self._context.report(error, item.data, {"object": name, "line": item.line})
             return
         self._context.dropped("behavior.on.error")
-        if self._config["behavior.on.error"] == "log":
+        if self._config[BEHAVIOR_ON_ERROR] == "log":
             log.error("input skipped", connector=self._context.name, object=name, line=item.line, reason=str(error))
 
 
