@@ -103,146 +103,55 @@ class Setting(Struct, Generic[T_co], frozen=True):
     lenient: bool = False
     """If True, an invalid value means the default, with a warning. For settings that a release did not validate."""
 
+    # fmt: off
     if TYPE_CHECKING:
-
         @overload
-        def __init__(
-            self,
-            name: str,
-            type: _Text,
-            documentation: str,
-            default: T_co,
-            *,
-            choices: tuple[T_co, ...],
-            **options: Unpack[_Details],
-        ) -> None: ...
+        def __init__(self, name: str, type: _Text, documentation: str,
+                     default: T_co, *, choices: tuple[T_co, ...], **options: Unpack[_Details]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[bool]",
-            name: str,
-            type: _Boolean,
-            documentation: str,
-            default: bool,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[bool]", name: str, type: _Boolean, documentation: str,
+                     default: bool, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[bool | None]",
-            name: str,
-            type: _Boolean,
-            documentation: str,
-            default: bool | None = None,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[bool | None]", name: str, type: _Boolean, documentation: str,
+                     default: bool | None = None, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[int]",
-            name: str,
-            type: _Integer,
-            documentation: str,
-            default: int,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[int]", name: str, type: _Integer, documentation: str,
+                     default: int, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[int]",
-            name: str,
-            type: _Integer,
-            documentation: str,
-            *,
-            required: Literal[True],
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[int]", name: str, type: _Integer, documentation: str,
+                     *, required: Literal[True], **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[int | None]",
-            name: str,
-            type: _Integer,
-            documentation: str,
-            default: int | None = None,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[int | None]", name: str, type: _Integer, documentation: str,
+                     default: int | None = None, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[float]",
-            name: str,
-            type: _Double,
-            documentation: str,
-            default: float,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[float]", name: str, type: _Double, documentation: str,
+                     default: float, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[float | None]",
-            name: str,
-            type: _Double,
-            documentation: str,
-            default: float | None = None,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[float | None]", name: str, type: _Double, documentation: str,
+                     default: float | None = None, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[str]", name: str, type: _Text, documentation: str, default: str, **options: Unpack[_Options]
-        ) -> None: ...
+        def __init__(self: "Setting[str]", name: str, type: _Text, documentation: str,
+                     default: str, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[str]",
-            name: str,
-            type: _Text,
-            documentation: str,
-            *,
-            required: Literal[True],
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[str]", name: str, type: _Text, documentation: str,
+                     *, required: Literal[True], **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[str | None]",
-            name: str,
-            type: _Text,
-            documentation: str,
-            default: str | None = None,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[str | None]", name: str, type: _Text, documentation: str,
+                     default: str | None = None, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[tuple[str, ...]]",
-            name: str,
-            type: _List,
-            documentation: str,
-            default: tuple[str, ...],
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[tuple[str, ...]]", name: str, type: _List, documentation: str,
+                     default: tuple[str, ...], **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[tuple[str, ...]]",
-            name: str,
-            type: _List,
-            documentation: str,
-            *,
-            required: Literal[True],
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[tuple[str, ...]]", name: str, type: _List, documentation: str,
+                     *, required: Literal[True], **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[tuple[str, ...] | None]",
-            name: str,
-            type: _List,
-            documentation: str,
-            default: tuple[str, ...] | None = None,
-            **options: Unpack[_Options],
-        ) -> None: ...
+        def __init__(self: "Setting[tuple[str, ...] | None]", name: str, type: _List, documentation: str,
+                     default: tuple[str, ...] | None = None, **options: Unpack[_Options]) -> None: ...
         @overload
-        def __init__(
-            self: "Setting[Any]",
-            name: str,
-            type: Type,
-            documentation: str,
-            default: Any = None,
-            required: bool = False,
-            **options: Unpack[_Options],
-        ) -> None: ...
-
+        def __init__(self: "Setting[Any]", name: str, type: Type, documentation: str,
+                     default: Any = None, required: bool = False, **options: Unpack[_Options]) -> None: ...
         def __init__(self, *arguments: Any, **options: Any) -> None: ...
+    # fmt: on
 
     def __str__(self) -> str:
         return self.name
