@@ -16,7 +16,7 @@ Both commit at the same interval. After a run, all its results are compared with
     idle                  Ottla: 200 persistent queries without input, half of them aggregations; the rounds are
                           consecutive periods of one server
 
-The engines are warmed up as in bench/streams.py, and take turns (turns.py); only --earlier runs after the others. A
+The engines are warmed up as in bench/streams.py, and take turns (turns.py); --earlier has a broker of its own. A
 rate is that of the committed input, between two commits that are at least --seconds apart. Each engine has a copy of
 the input, which is extended before each turn, and finishes it after the last. CPU time and peak resident memory are
 those of all processes of the engine; the JVM's memory depends on --java-heap. "results" is the number of records
@@ -32,8 +32,8 @@ import sys
 import time
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, closing, contextmanager
-from dataclasses import dataclass, field, replace
+from contextlib import AsyncExitStack, ExitStack, closing, contextmanager
+from dataclasses import dataclass, replace
 from functools import partial
 from http.client import HTTPConnection
 from math import ceil
@@ -136,58 +136,67 @@ class Benchmark:
     admin: Admin
     producer: Producer
     scratch: Path
-    samples: Samples = field(default_factory=Samples)
+    samples: Samples
     source: Input
+    checkout: Path | None = None
+    """The release that is measured, if it is not this one."""
+    earlier: Benchmark | None = None
+    """The same for ``--earlier``, on another broker: two SQL servers on one broker would share their queries."""
+
+    @property
+    def engine(self) -> str:
+        return "ottla" if self.checkout is None else EARLIER
+
+    @property
+    def releases(self) -> list[Benchmark]:
+        return [self] if self.earlier is None else [self, self.earlier]
 
     async def throughput(self, query: str) -> dict[str, list[Result]]:
         """Run a query in each engine."""
-        groups = [self.options.engines]
-        if self.options.earlier is not None:
-            groups.append([EARLIER])  # Two SQL servers on one broker would share their queries.
-        results: dict[str, list[Result]] = {}
-        for names in groups:
-            try:
-                results |= await self._compare(query, names)
-            finally:
-                await self._delete_topics_of(query)
-        return results
+        benchmarks = dict.fromkeys(self.options.engines, self)
+        if self.earlier is not None:
+            benchmarks[EARLIER] = self.earlier
+        try:
+            return await self._compare(query, benchmarks)
+        finally:
+            for release in self.releases:
+                await release._delete_topics_of(query)
 
-    async def _compare(self, query: str, names: list[str]) -> dict[str, list[Result]]:
+    async def _compare(self, query: str, benchmarks: dict[str, Benchmark]) -> dict[str, list[Result]]:
         """Run a query in the engines with these names, which take turns."""
         workload = WORKLOADS[query]
         per_second = workload.bids_per_second * self.options.scale
         per_commit = per_second * self.options.commit_interval_ms / 1000
-        earlier = partial(self._ottla, checkout=self.options.earlier)
-        starts = {"ottla": self._ottla, "flink": self._flink, EARLIER: earlier}
         engines: dict[str, Engine] = {}
         feeds: dict[str, Feed] = {}
         with ExitStack() as running:
             # Flink goes first, so that no engine is suspended during its long warm-up.
-            for name in sorted(names, key=lambda name: name != "flink"):
+            for name in sorted(benchmarks, key=lambda name: name != "flink"):
+                benchmark = benchmarks[name]
+                start = benchmark._flink if name == "flink" else benchmark._ottla
                 result = f"{name}-{query}-result"
                 sources = ["bids", "auctions"] if workload.reads_auctions else ["bids"]
                 topics = {source: f"{name}-{query}-{source}" for source in sources}
                 for topic in (result, *topics.values()):
-                    await self.admin.create_topic(topic, partitions=workload.partitions)
-                feeds[name] = Feed(self.producer, self.source, topics)
+                    await benchmark.admin.create_topic(topic, partitions=workload.partitions)
+                feeds[name] = Feed(benchmark.producer, self.source, topics)
                 await feeds[name].extend(ceil(5 * per_commit))
-                run = running.enter_context(starts[name](workload, topics, result))
+                run = running.enter_context(start(workload, topics, result))
                 running.callback(run.resume)
                 engines[name] = Engine(
                     run=run,
-                    committed=partial(self._committed, result),
+                    committed=partial(benchmark._committed, result),
                     supply=feeds[name].extend,
                     per_second=per_second,
                     per_commit=per_commit,
                 )
                 await engines[name].warm_up(self.options)
             await take_turns(engines.values(), self.options)
-            return {name: await self._finish(engines[name], feeds[name], workload) for name in names}
+            return {name: await benchmarks[name]._finish(engines[name], feeds[name], workload) for name in benchmarks}
 
     async def _delete_topics_of(self, query: str) -> None:
-        """Delete the command topic too: an earlier release may not understand the plans of this one."""
         names = [topic.name for topic in await self.admin.list_topics()]
-        await self.admin.delete_topics([name for name in names if f"-{query}-" in name or "_command_topic" in name])
+        await self.admin.delete_topics([name for name in names if f"-{query}-" in name])
 
     async def pull(self) -> None:
         grouping, seconds = WORKLOADS["group-by"], self.options.seconds
@@ -237,7 +246,7 @@ class Benchmark:
                     "broker_core_percent": 100 * (usage(self.broker_pid).cpu_seconds - broker_before) / period.seconds,
                     "megabytes_per_query": (run.resident_megabytes() - base_megabytes) / (IDLE_QUERIES - 2),
                 }
-                self.samples.add("idle", "ottla", metrics)
+                self.samples.add("idle", self.engine, metrics)
                 print(IDLE_REPORT.format(**metrics), flush=True)
 
     async def _start_idle_queries(self, run: Run, url: str, numbers: range) -> None:
@@ -297,21 +306,19 @@ class Benchmark:
             end(run.process)
 
     @contextmanager
-    def _ottla(
-        self, workload: Workload, topics: dict[str, str], result: str, checkout: Path | None = None
-    ) -> Iterator[Run]:
+    def _ottla(self, workload: Workload, topics: dict[str, str], result: str) -> Iterator[Run]:
         settings = [f"{timeout}={SUSPENDED_MS_MAX}" for timeout in TIMEOUTS]
         settings.append(f"ksql.streams.commit.interval.ms={self.options.commit_interval_ms}")
-        with self._server(result, *settings, checkout=checkout) as (run, url), _created(url, workload, topics, result):
+        with self._server(result, *settings) as (run, url), _created(url, workload, topics, result):
             yield run
 
     @contextmanager
-    def _server(self, name: str, *settings: str, checkout: Path | None = None) -> Iterator[tuple[Run, str]]:
+    def _server(self, name: str, *settings: str) -> Iterator[tuple[Run, str]]:
         command = [*ottla_command(), "sql", "start", "-b", self.bootstrap, "--port", "0"]
         for setting in (f"ksql.streams.state.dir={self.scratch / name}", *settings):
             command += ["-c", setting]
-        if checkout is not None:
-            command = in_checkout(checkout, command)
+        if self.checkout is not None:
+            command = in_checkout(self.checkout, command)
         run = Run(name, command, self.scratch / f"{name}.log")
         try:
             yield run, first_line(run.process, seconds=60).removeprefix("ready sql=")
@@ -406,8 +413,9 @@ async def measure(benchmark: Benchmark) -> bool:
             if name in WORKLOADS:
                 report(name, await benchmark.throughput(name), benchmark.samples)
             else:
-                print(name, flush=True)
-                await (benchmark.pull() if name == "pull" else benchmark.idle())
+                for release in benchmark.releases:
+                    print(name if release is benchmark else f"{name}, {EARLIER}", flush=True)
+                    await (release.pull() if name == "pull" else release.idle())
         except RunFailed as failure:
             print(f"{name} failed: {failure}", file=sys.stderr)
             succeeded = False
@@ -435,18 +443,29 @@ def parse_arguments() -> argparse.Namespace:
 
 
 async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
-    with running_broker(options.cluster, scratch) as node:
-        async with Admin(node.bootstrap) as admin, Producer(node.bootstrap) as producer:
-            benchmark = Benchmark(
+    samples = Samples()
+    source = Input(start_ms=int(time.time() * 1000) - INPUT_AGE_MS)
+    async with AsyncExitStack() as running:
+
+        async def on_new_broker(directory: Path) -> Benchmark:
+            directory.mkdir()
+            node = running.enter_context(running_broker(options.cluster, directory))
+            return Benchmark(
                 options=options,
                 bootstrap=node.bootstrap,
                 broker_pid=node.pid,
-                admin=admin,
-                producer=producer,
-                scratch=scratch,
-                source=Input(start_ms=int(time.time() * 1000) - INPUT_AGE_MS),
+                admin=await running.enter_async_context(Admin(node.bootstrap)),
+                producer=await running.enter_async_context(Producer(node.bootstrap)),
+                scratch=directory,
+                samples=samples,
+                source=source,
             )
-            return await measure(benchmark)
+
+        benchmark = await on_new_broker(scratch / "current")
+        if options.earlier is not None:
+            earlier = replace(await on_new_broker(scratch / EARLIER), checkout=options.earlier)
+            benchmark = replace(benchmark, earlier=earlier)
+        return await measure(benchmark)
 
 
 if __name__ == "__main__":
