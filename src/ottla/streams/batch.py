@@ -191,6 +191,14 @@ class BulkSerde(Serde, frozen=True, kw_only=True):
     deserialize_all: Callable[[list[Any]], list[Any]]
 
 
+def partition_keys(serde: Serde, keys: Iterable[bytes | None]) -> list[bytes | None] | None:
+    """Return the parts of serialized keys that select their partitions, or None if the whole keys do."""
+    if not isinstance(serde, CompositeKeySerde):
+        return None
+    partition_key = serde.partition_key
+    return [None if key is None else partition_key(key) for key in keys]
+
+
 def convert_present(convert_all: Callable[[list[Any]], list[Any]], column: list[Any]) -> list[Any]:
     """Apply a function of a ``BulkSerde`` to the items of a column that are not None."""
     if not has_null(column):

@@ -14,7 +14,7 @@ from contextlib import suppress
 from typing import Any, Final
 
 from ottla.formats.framing import Part, has_schema_header
-from ottla.formats.serdes import STRING, Serde
+from ottla.formats.serdes import BYTES, STRING, Serde
 from ottla.records.columns import has_null
 from ottla.services.errors import is_bad_record
 from ottla.streams.batch import (
@@ -273,6 +273,8 @@ def _deserialized(
     if read_record is not None and headers is not None and has_schema_header(part, headers):
         records = [None if data is None else (data, own) for data, own in zip(column, headers, strict=True)]
         return _converted(lambda record: read_record(part, *record), records, fail)
+    if serde is BYTES:
+        return column.copy()
     if isinstance(serde, BulkSerde):
         with suppress(Exception):  # The conversion of single items below finds the record that has failed.
             return convert_present(serde.deserialize_all, column)

@@ -12,9 +12,8 @@ from typing import TYPE_CHECKING, Any, Self, cast
 from ottla.formats.framing import Part
 from ottla.formats.serdes import Serde, serde_of, unchecked
 from ottla.streams import durations
-from ottla.streams.batch import Headers, HeaderSerde, Output, Record
+from ottla.streams.batch import Headers, HeaderSerde, Output, Record, partition_keys
 from ottla.streams.local import LocalRun
-from ottla.streams.operators.sinks import partition_keys
 from ottla.streams.operators.stateless import batch_of, check_record
 from ottla.streams.queries.in_memory import LocalPartitions
 from ottla.streams.queries.router import Router

@@ -6,7 +6,7 @@ from typing import Any
 from ottla.formats.framing import Part
 from ottla.formats.serdes import BYTES, Serde
 from ottla.records.columns import indexes_by_value
-from ottla.streams.batch import Batch, CompositeKeySerde, Output, drop_schema_headers
+from ottla.streams.batch import Batch, Output, drop_schema_headers, partition_keys
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.hints import OutputTypeCheck
 from ottla.streams.registry_formats import output_serde
@@ -62,11 +62,3 @@ def serialized(context: Context, batch: Batch, topic: str, key: Serde, value: Se
     serdes: dict[Part, Serde] = {"key": key, "value": value}
     headers = drop_schema_headers([part for part, serde in serdes.items() if serde is not BYTES], batch.headers)
     return Output(topic, batch.keys, values, batch.timestamps, headers, partition_keys(key, batch.keys))
-
-
-def partition_keys(serde: Serde, keys: list[bytes | None]) -> list[bytes | None] | None:
-    """Return the parts of serialized keys that select their partitions, or None if the whole keys do."""
-    if not isinstance(serde, CompositeKeySerde):
-        return None
-    partition_key = serde.partition_key
-    return [None if key is None else partition_key(key) for key in keys]

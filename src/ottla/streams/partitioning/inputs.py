@@ -7,7 +7,8 @@ The operators and the numbers of the sub-topologies stay as they are. A forwardi
 with its event time as the timestamp, so the repartition topic is sorted like any other.
 """
 
-from collections.abc import Mapping
+from bisect import bisect_left
+from collections.abc import Mapping, Sequence
 from copy import copy
 from functools import partial
 
@@ -15,7 +16,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.formats.serdes import BYTES
-from ottla.streams.batch import Batch, Input, Output
+from ottla.records.columns import take
+from ottla.streams.batch import Batch, Output
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.origins import with_origins
 from ottla.streams.partitioning.placement import Placement
@@ -104,22 +106,22 @@ class _ForwardInput(Operator):
         self._topic = topic
         self._placement = placement
         self._context = context
-        self._indexed: Input | None = None
-        self._index_of: dict[int, int] = {}
-        """The index of each offset in ``_indexed``."""
 
     def process(self, batch: Batch) -> None:
         context = self._context
         records = context.input
         assert records is not None
         assert batch.offsets is not None
-        if records is not self._indexed:
-            self._indexed = records
-            self._index_of = {offset: index for index, offset in enumerate(records.offsets)}
-        indexes = [self._index_of[offset] for offset in batch.offsets]
-        values = with_origins([records.values[index] for index in indexes], context.partition, batch.offsets)
-        headers = records.headers and [records.headers[index] for index in indexes]
+        indexes = _indexes_of(batch.offsets, records.offsets)
+        values = with_origins(take(records.values, indexes), context.partition, batch.offsets)
+        headers = records.headers and take(records.headers, indexes)
         partitions = self._placement.partitions_of(batch.keys, context.partition)
         context.outputs.append(
             Output(self._topic, batch.keys, values, batch.timestamps, headers, partitions=partitions)
         )
+
+
+def _indexes_of(wanted: list[int], offsets: list[int]) -> Sequence[int]:
+    """Return the indexes of some offsets. They are consecutive unless records from the future were dropped."""
+    span = range(bisect_left(offsets, wanted[0]), bisect_left(offsets, wanted[-1]) + 1)
+    return span if len(span) == len(wanted) else [bisect_left(offsets, offset) for offset in wanted]

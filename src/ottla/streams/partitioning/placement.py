@@ -6,7 +6,7 @@ from random import Random
 from typing import Final, cast
 
 from ottla.client._internal import PartitionerName, partition_function, partitions_for_keys
-from ottla.streams.batch import CompositeKeySerde
+from ottla.streams.batch import partition_keys
 from ottla.streams.topology import Source
 
 SAMPLED_KEYS_MAX: Final = 100_000
@@ -31,7 +31,8 @@ class Placement:
 
     def distinct_keys(self, keys: Iterable[bytes | None]) -> list[bytes]:
         """Return the parts of keys that select their partitions, each once."""
-        return self._hashed_parts([key for key in set(keys) if key is not None])
+        distinct = list(set(keys))
+        return [key for key in partition_keys(self._serde, distinct) or distinct if key is not None]
 
     def has_misplaced(self, partition: int, keys: Iterable[bytes | None]) -> bool:
         """Return True if any of these keys belongs in another partition."""
@@ -47,11 +48,11 @@ class Placement:
 
     def partitions_of(self, keys: Sequence[bytes | None], origin: int) -> list[int]:
         """Return the partition of each key. Records without one stay together, and so in order."""
-        present = iter(self._partitions(self._hashed_parts([key for key in keys if key is not None])))
-        return [origin % self.count if key is None else next(present) for key in keys]
-
-    def _hashed_parts(self, keys: list[bytes]) -> list[bytes]:
-        return list(map(self._serde.partition_key, keys)) if isinstance(self._serde, CompositeKeySerde) else keys
+        keys = partition_keys(self._serde, keys) or keys
+        distinct = [key for key in set(keys) if key is not None]
+        partition_of: dict[bytes | None, int] = dict(zip(distinct, self._partitions(distinct), strict=True))
+        partition_of[None] = origin % self.count
+        return list(map(partition_of.__getitem__, keys))
 
     def _partitions(self, keys: list[bytes]) -> Sequence[int]:
         if self._choose is None:

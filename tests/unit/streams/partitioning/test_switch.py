@@ -19,6 +19,8 @@ from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.assignor import TaskAssignor
 from ottla.streams.runtime.placement import LocalState, Replication
 from ottla.streams.runtime.watermarks.stages import Graph, forwarding_stages, stages_of, with_forwarding
+from ottla.streams.task import Task
+from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import Topology, check_name, input_repartition
 
 KEYS = [b"key%d" % number for number in range(50)]
@@ -119,3 +121,14 @@ def test_the_new_topic_has_a_valid_name_and_matches_no_pattern() -> None:
     app = App("shop", "127.0.0.1:1")
     app.stream(pattern=".*").group_by_key().count(name="n")
     assert list(app.topology.matches(["a", MOVED], ()).values()) == [("a",)]
+
+
+def test_a_record_from_the_future_does_not_shift_the_forwarded_ones() -> None:
+    app = App("shop", "127.0.0.1:1")
+    app.stream("a").group_by_key().window(Tumbling("1m")).count(name="n")
+    topology = with_repartitioned(app.topology, {"a": Placement(app.topology.sources[0], 2, "default")})
+    future = FutureTimestamps(0, lambda: 100, {"a", MOVED})
+    task = Task(topology.split()[1], 1, {}, failed=lambda _: None, future=future)
+    task.add(Input("a", [b"k"] * 5, [b"a", b"b", b"c", b"d", b"e"], [1, 2, 3, 999, 4], [3, 5, 6, 8, 9], 10))
+    forwarded = [value for count in (2, 3) for output in task.process(count) for value in output.values]
+    assert forwarded == with_origins([b"a", b"b", b"c", b"e"], 1, [3, 5, 6, 9])
