@@ -155,9 +155,8 @@ class StreamJoinSide(Operator, DueResults):
         elapsed_ms = state.idle.elapsed_ms(now_ms, caught_up=caught_up)
         state.stream_time = min(state.stream_time + elapsed_ms, TIMESTAMP_MAX)
         if self.is_due():
-            self._context.processor_metadata[state.stream_time_key] = (
-                state.stream_time
-            )  # Not at every tick: each change causes a commit.
+            # Not at every tick: each change causes a commit.
+            self._context.processor_metadata[state.stream_time_key] = state.stream_time
             self._context.budget.emit_between_records(self)
 
     def held_from(self) -> float:
@@ -248,14 +247,15 @@ class StreamJoinSide(Operator, DueResults):
         if value is None:
             return "null value"
         self._own_records.add(key, timestamp, sequence, value)
-        first = max(timestamp - self._before_ms, 0)
+        # Here and below, a comparison takes a fraction of the time of max().
+        first = timestamp - self._before_ms if timestamp > self._before_ms else 0
         last = timestamp + self._after_ms
         retained_from = self._other.retained_from
         is_late = first < retained_from  # Some of its matches may have expired.
         matches = self._other_records.between(key, retained_from if is_late else first, last)
         if matches:
             for match_timestamp, _, match in matches:
-                pairs.append(_Pair(index, max(timestamp, match_timestamp), match))
+                pairs.append(_Pair(index, timestamp if timestamp > match_timestamp else match_timestamp, match))  # noqa: FURB136
                 if self._other_unmatched is not None:
                     self._other_unmatched.discard(match_timestamp, key)
         elif not self._keeps_unmatched:

@@ -53,8 +53,7 @@ class SegmentedLayout(Struct, frozen=True, kw_only=True):
     tail_bytes: int
 
     def local_key(self, key: bytes, time: int, tail: bytes) -> bytes:
-        prefix, suffix = self.affixes(time, tail)
-        return prefix + escape(key) + suffix
+        return b"".join((pack_time(time // self.segment_ms), _ENTRY, escape(key), _KEY_END, pack_time(time), tail))
 
     def changelog_key(self, key: bytes, time: int) -> bytes:
         """Return the changelog key of an entry whose tail is zero."""
@@ -154,10 +153,13 @@ class SegmentedStore:
     @property
     def retained_from(self) -> int:
         """The lowest time within the retention period. It ends at ``newest``, as in Kafka Streams, or at a hold."""
-        end = self._processor_metadata.get(self._newest_key, -1)
-        if self._event_time_key in self._processor_metadata:
-            end = min(end, self._processor_metadata[self._event_time_key])
-        return max(0, end - self.spec.retention_ms + 1)
+        # A join reads this for each record, so it compares in place of min() and max().
+        processor_metadata = self._processor_metadata
+        end = processor_metadata.get(self._newest_key, -1)
+        if self._event_time_key in processor_metadata:
+            end = min(end, processor_metadata[self._event_time_key])
+        start = end - self.spec.retention_ms + 1
+        return max(0, start)
 
     def observe(self, time: int) -> None:
         if time > self._processor_metadata.get(self._newest_key, -1):
