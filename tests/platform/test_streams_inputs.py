@@ -1,6 +1,6 @@
 """Which records a program reads, and in which order: joins on a backlog, and the settings of its consumer.
 
-Covers: streams/runtime/intake, streams/runtime/settings, streams/worker.
+Covers: streams/runtime/intake, streams/runtime/reader, streams/runtime/settings, streams/worker.
 """
 
 from __future__ import annotations
@@ -118,12 +118,15 @@ def test_latest_skips_old_input_but_nothing_in_a_repartition_topic_or_after_a_fa
     run(main())
 
 
-def test_a_partition_that_is_added_to_a_running_task_is_committed(cluster: Cluster, name: str) -> None:
+def test_a_partition_that_is_added_to_a_running_task_is_committed(
+    cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ottla.streams.runtime.partition_watch.INTERVAL_SECONDS", 0.1)
     added = TopicPartition(f"{name}-small", 1)
 
     async def main() -> None:
         await create(cluster.bootstrap, {f"{name}-small": 1, f"{name}-large": 2, f"{name}-out": 1})
-        app = App(name, cluster.bootstrap, exactly_once=True, config={"metadata.max.age.ms": 100})
+        app = App(name, cluster.bootstrap, exactly_once=True)
         app.stream(f"{name}-small", f"{name}-large").to(f"{name}-out")
         async with Admin(cluster.bootstrap) as admin, running(app) as worker:
             await wait_running(worker, 2)

@@ -29,7 +29,7 @@ _MODULES: Final = {
         "client_arguments",
         "client_options",
     ),
-    "ottla.client._consumer.consumer": ("begin_ranges", "set_idle", "topic_id_of"),
+    "ottla.client._consumer.consumer": ("begin_ranges", "expire_metadata", "set_idle", "topic_id_of"),
     "ottla.client._consumer.decode": ("Fetched", "iter_batches"),
     "ottla.client._consumer.ranges": ("RangeRead",),
     "ottla.client._consumer.skipped": ("skipped_offsets", "take_skipped_ranges"),
@@ -63,7 +63,7 @@ if TYPE_CHECKING:
         client_arguments,
         client_options,
     )
-    from ottla.client._consumer.consumer import begin_ranges, set_idle, topic_id_of
+    from ottla.client._consumer.consumer import begin_ranges, expire_metadata, set_idle, topic_id_of
     from ottla.client._consumer.decode import Fetched, iter_batches
     from ottla.client._consumer.ranges import RangeRead
     from ottla.client._consumer.skipped import skipped_offsets, take_skipped_ranges

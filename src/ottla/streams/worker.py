@@ -15,16 +15,7 @@ from functools import partial
 from math import inf
 from typing import Final
 
-from ottla.client import (
-    Admin,
-    AuthorizationError,
-    Consumer,
-    KafkaError,
-    RebalanceListener,
-    RecordBatch,
-    TopicPartition,
-    UnknownTopicError,
-)
+from ottla.client import Admin, Consumer, KafkaError, RebalanceListener, RecordBatch, TopicPartition
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
@@ -42,17 +33,17 @@ from ottla.streams.runtime.committer import Committer
 from ottla.streams.runtime.global_stores import GlobalStore, load_all
 from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.idleness import confirm_end_offsets
-from ottla.streams.runtime.intake import Intake, input_of
+from ottla.streams.runtime.intake import Intake
 from ottla.streams.runtime.keyed_inputs import KeyedInputs
 from ottla.streams.runtime.limits import steps, stopping
-from ottla.streams.runtime.limits.queues import QueueBudget
 from ottla.streams.runtime.limits.steps import StepPlanner
 from ottla.streams.runtime.limits.stopping import stop_deadline
 from ottla.streams.runtime.limits.ticks import Ticks
 from ottla.streams.runtime.poller import Poller
 from ottla.streams.runtime.processing import Inline, Processing
+from ottla.streams.runtime.reader import Reader
 from ottla.streams.runtime.restorer import Restorer
-from ottla.streams.runtime.settings import METADATA_AGE_MS, Program, settings_of
+from ottla.streams.runtime.settings import Program, settings_of
 from ottla.streams.runtime.standbys import Standbys
 from ottla.streams.runtime.tasks import AssignedTasks
 from ottla.streams.runtime.topics import create_topics, purge
@@ -69,8 +60,6 @@ TURN_SECONDS: Final = 1.0
 """How long queued records are processed before the next poll."""
 BACKOFF_SECONDS: Final = (0.5, 10.0)
 """The first and the longest delay after a retriable error."""
-MISSING_SECONDS: Final = 2.0
-"""How long a topic may be missing before the application ends: not all brokers know a new one at once."""
 
 
 class Worker(RebalanceListener):
@@ -102,9 +91,6 @@ class Worker(RebalanceListener):
         """The step planner of each sub-topology."""
         self._round: deque[TaskId] = deque()
         """The tasks that have not had their step in the current round, which may take several turns."""
-        self._first_offsets: dict[TopicPartition, int] = {}
-        """The first consumed offset of each input: where to rewind to if nothing is committed."""
-        self._queue_budget = QueueBudget(self._settings.queued_bytes_max)
         self._joined = False
         self._observes_idleness = asyncio.Event()
         """Set once a task has run that reacts to idle input."""
@@ -114,15 +100,13 @@ class Worker(RebalanceListener):
         self._transaction_seconds = (
             self._settings.producer["transaction_timeout_ms"] / 1000 if app.exactly_once else inf
         )
-        self._topics_due = inf
-        """When to check that all topics are still there."""
         self._lock = asyncio.Lock()
         """Held while tasks are started, run or committed, so that no partition is revoked in the middle."""
         self._restorer = Restorer(app.name, self._settings, self._lock, self._health.record)
         self._standbys = Standbys(app.topology, self._restorer, self._settings.replication.acceptable_lag)
         self._assignor = self._make_assignor()
         self._consumer: Consumer = Consumer(
-            **{"metadata_max_age_ms": METADATA_AGE_MS, **self._settings.consumer},
+            **self._settings.consumer,
             topics=sorted(topic for part in self._parts for topic in part.topics),
             assignors=(self._assignor.for_consumer(),),
             listener=self,
@@ -138,6 +122,7 @@ class Worker(RebalanceListener):
             keyed_inputs=self._keyed_inputs,
         )
         self._running = self._tasks.running
+        self._reader = Reader(self._consumer, self._tasks, self._keyed_inputs, self._health, self._settings)
         self._ticks = Ticks(self._running, self._transaction_seconds / 2)
         self._globals = [
             GlobalStore(app, part, self._settings, self._processing, self._lock) for part in app.topology.global_parts
@@ -215,6 +200,7 @@ class Worker(RebalanceListener):
                 )
                 supervisor.spawn(self._observer.discovery.run(), "find upstream applications")
                 supervisor.spawn(self._observer.run(), "observe upstream tasks")
+                supervisor.spawn(self._reader.watch_partitions(lambda: self.assignment.partitions), "watch partitions")
                 await self._run(supervisor)
         finally:
             await self._close(supervisor)
@@ -252,7 +238,7 @@ class Worker(RebalanceListener):
     async def _close(self, supervisor: Supervisor) -> None:
         """Take each of these steps, from the last to the first, even if the one before fails or is cancelled."""
         async with AsyncExitStack() as stack:
-            stack.callback(self._queue_budget.release)
+            stack.callback(self._reader.close)
             stack.callback(self._state.close)
             stack.push_async_callback(self._writer.close)
             stack.push_async_callback(self._keyed_inputs.close)
@@ -373,13 +359,12 @@ class Worker(RebalanceListener):
             self._update_standbys()
         if any(intake.task.observes_idleness for intake in self._running.values()):
             self._observes_idleness.set()
-        if time.monotonic() >= self._topics_due:
-            await self._check_topics()
+        await self._reader.check_topics_if_due()
         if not self._pacing.paused:  # The inputs of a new task stay paused until this resumes them.
-            await self._regulate_inputs()
+            await self._reader.regulate()
         batches = await self._poll()
         for batch in filter(len, batches):
-            self._enqueue(batch)
+            self._reader.enqueue(batch)
         await self._keyed_inputs.before_processing(batches)
         # Otherwise the records stay queued, so the commit does not pass them.
         if not self._keyed_inputs.is_outdated:
@@ -422,28 +407,6 @@ class Worker(RebalanceListener):
         if self._standbys.wants_rebalance(assigned):
             log.info("a warm-up replica has caught up: rebalancing", app=self._app.name)
             self._consumer.enforce_rebalance()
-
-    def _enqueue(self, batch: RecordBatch) -> None:
-        """Queue records at their task. Nothing may be awaited since the poll: the assignment could change."""
-        records, partition = input_of(batch), TopicPartition(batch.topic, batch.partition)
-        self._first_offsets.setdefault(partition, records.offsets[0])
-        self._keyed_inputs.observe(batch.topic, batch.partition, records.keys)
-        if (intake := self._running.get(self._tasks.id_of(batch.topic, batch.partition))) is not None:
-            intake.task.add(records)
-            if self._health.split_inputs:
-                intake.task.processor_metadata.update(self._keyed_inputs.metadata_for([batch.topic]))
-
-    async def _check_topics(self) -> None:
-        """Raise ``TopologyError`` if a topic was deleted. Otherwise the application would wait silently."""
-        self._topics_due = inf
-        try:
-            await self._consumer.partitions()
-        except UnknownTopicError as error:
-            raise TopologyError(f"an input topic was deleted: {error.message}") from None
-        except AuthorizationError:
-            raise
-        except (ConnectionError, KafkaError):
-            self._topics_due = time.monotonic() + MISSING_SECONDS
 
     def _poll_seconds(self) -> float:
         """Return how long to wait for records: not at all while others can be processed."""
@@ -541,21 +504,6 @@ class Worker(RebalanceListener):
         now = time.monotonic()
         return any(intake.is_ready(now) for intake in self._running.values())
 
-    async def _regulate_inputs(self) -> None:
-        """Pause the inputs whose queues are full, and resume those that have room."""
-        denied = self._queue_budget.denied(self._running.values(), time.monotonic())
-        for intake in self._running.values():
-            intake.pause_full(denied)
-        resumable = [
-            (task_id, intake, partition)
-            for task_id, intake in self._running.items()
-            for partition in intake.resumable(denied)
-        ]
-        ends = await self._consumer.end_offsets([partition for _, _, partition in resumable]) if resumable else {}
-        for task_id, intake, partition in resumable:
-            if self._running.get(task_id) is intake:
-                intake.resume(partition, ends)
-
     # Commits
 
     async def _commit(self) -> None:
@@ -635,16 +583,7 @@ class Worker(RebalanceListener):
     async def _rewind(self) -> None:
         """Drop everything since the last commit, and begin all tasks anew from there."""
         await self._writer.abort()
-        partitions = self._tasks.inputs(self._tasks.stores)
-        committed = await self._consumer.committed(partitions)
-        assigned = self._consumer.assignment()
-        for partition in partitions:
-            known = committed[partition]
-            if partition not in assigned:
-                continue
-            offset = self._first_offsets.get(partition) if known is None else known.offset
-            if offset is not None:
-                self._consumer.seek({partition: offset})
+        await self._reader.rewind()
         self._tasks.rewind()
         self._rewind_due = False
         await self._tasks.close([task_id for task_id in self._tasks.stores if not self._tasks.inputs([task_id])])
@@ -654,8 +593,7 @@ class Worker(RebalanceListener):
     def on_assigned(self, partitions: Collection[TopicPartition]) -> None:
         self.listener.on_state_outdated()
         self._poller.wake()
-        # The deletion of an input topic also triggers a rebalance.
-        self._topics_due = time.monotonic() + MISSING_SECONDS
+        self._reader.schedule_topic_check()  # The deletion of an input topic also triggers a rebalance.
         self._tasks.partitioning.counts.update(self.assignment.partitions)
         self._keyed_inputs.on_assigned(self.assignment.partitions)
         if self._keyed_inputs.is_outdated:  # There may be no changelog for these partitions.
@@ -694,6 +632,5 @@ class Worker(RebalanceListener):
             self._rewind_due = True
             task_ids -= staying
         for part, number in task_ids:
-            for topic in self._parts[part].topics:
-                self._first_offsets.pop(TopicPartition(topic, number), None)
+            self._reader.forget(TopicPartition(topic, number) for topic in self._parts[part].topics)
         await self._tasks.close(task_ids)

@@ -677,6 +677,11 @@ def set_idle(consumer: "Consumer[Any, Any]", *, is_idle: bool) -> None:
     consumer._fetcher.extend_wait(IDLE_FETCH_EXTRA_MS if is_idle else 0)  # noqa: SLF001 - not public
 
 
+def expire_metadata(consumer: "Consumer[Any, Any]") -> None:
+    """Let a started consumer refresh its metadata now, as it does after ``metadata_max_age_ms``."""
+    consumer._fetcher.expire_metadata()  # noqa: SLF001 - not public
+
+
 async def begin_ranges(consumer: "Consumer[Any, Any]", ranges: Ranges, stall_seconds: float) -> RangeRead:
     """Begin a ``read_ranges``, for a caller that takes the fetched bytes and opens the batches itself."""
     read = RangeRead(consumer._fetcher, stall_seconds=stall_seconds)  # noqa: SLF001 - not public

@@ -67,6 +67,7 @@ class Fetcher:
         self.extra_wait_ms = 0
         self._configured_reset = reset_timestamp
         self._metadata_seconds = metadata_seconds
+        self._refresh_at = 0.0
         self._loop = asyncio.get_running_loop()
         self.readings = Readings()
         self.refreshed: Callable[[], Awaitable[None]] | None = None
@@ -107,6 +108,11 @@ class Fetcher:
             wait_ms = self.settings.max_wait_ms - self.extra_wait_ms + extra_ms
             self.settings, self.extra_wait_ms = replace(self.settings, max_wait_ms=wait_ms), extra_ms
             self._wake_lanes()
+
+    def expire_metadata(self) -> None:
+        """Make the regular refresh of the metadata due."""
+        self._refresh_at = 0.0
+        self._wake.set()
 
     def limit(self, stops: Mapping[TopicPartition, int] | None) -> None:
         """Fetch only up to these offsets, and reset no position; with ``None``, fetch without end again."""
@@ -162,9 +168,9 @@ class Fetcher:
         async with asyncio.TaskGroup() as group:
             self._group = group
             backoff = request_backoff(self.cluster.rng, initial=0.02)
-            refresh_at = self._loop.time() + self._metadata_seconds
+            self._refresh_at = self._loop.time() + self._metadata_seconds
             while not self.stopping:
-                due = self._loop.time() >= refresh_at
+                due = self._loop.time() >= self._refresh_at
                 try:
                     pause = await self._prepare(regular=due)
                     backoff.reset()
@@ -177,13 +183,13 @@ class Fetcher:
                     await self.cluster.pause(backoff.next_seconds())
                     pause = 0.0
                 if due:
-                    refresh_at = self._loop.time() + self._metadata_seconds
+                    self._refresh_at = self._loop.time() + self._metadata_seconds
                 for node_id in self._expected:
                     self._lane(node_id)
                 self._expected.clear()
                 for node_id in {self._source(reading) for reading in self.readings.all()} - {-1}:
                     self._lane(node_id).wake.set()
-                await wait_for(self._wake, min(pause, max(0.0, refresh_at - self._loop.time())))
+                await wait_for(self._wake, min(pause, max(0.0, self._refresh_at - self._loop.time())))
                 self._wake.clear()
             for lane in self._lanes.values():
                 lane.wake.set()

@@ -28,8 +28,6 @@ log = get_logger(__name__)
 
 SESSION_TIMEOUT_MS: Final = 10_000
 """The default of ``session.timeout.ms``: how long the tasks of a killed process wait for another one."""
-METADATA_AGE_MS: Final = 5_000
-"""The default ``metadata.max.age.ms`` of the inputs: until a new partition is noticed, results lack its records."""
 TRANSACTION_TIMEOUT_MS: Final = 10_000
 """The default of ``transaction.timeout.ms``: how long the transaction of a killed process holds up readers."""
 PARTITION_FETCH_BYTES: Final = 256 * 1024
@@ -38,6 +36,11 @@ PREFETCH_BYTES: Final = 8 * 1024 * 1024
 """The default of the main consumer's ``prefetch_bytes``. It is lower than a consumer's, because tasks have queues."""
 FETCH_BYTES: Final = 4 * 1024 * 1024
 """The default of its ``fetch.max.bytes``. One answer of each broker can exceed the prefetch by so much."""
+RECORD_BYTES_MAX: Final = 96 * 1024 * 1024
+"""The default of ``max.request.size``, and the limit of internal topics: just below the brokers' limit for a request.
+
+The limit of an input is no guide: it can be raised at any time, and it applies to compressed records.
+"""
 TOPIC_PREFIX: Final = "topic."
 
 _OWN_ASSIGNOR: Final = "tasks are assigned by the program's own assignor, in a classic group"
@@ -276,6 +279,7 @@ def _prefixed(values: Values, prefixes: Sequence[str]) -> dict[str, Any]:
 
 
 def _producer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, Any]:
+    arguments = {"max_request_size": RECORD_BYTES_MAX, **arguments}
     if not app.exactly_once:
         return arguments
     interval_ms, max_wait_ms = app.commit_interval_ms, app.topology.max_wait_ms()

@@ -80,6 +80,10 @@ class AssignedTasks:
         self._stopped: list[Task] = []
         """Tasks whose operators are still to be closed."""
 
+    @property
+    def input_topics(self) -> Collection[str]:
+        return self._part_of.keys()
+
     def id_of(self, topic: str, partition: int) -> TaskId:
         return self._part_of[topic], partition
 
