@@ -19,7 +19,7 @@ import pytest
 from harness import clusters
 from harness.processes import wait_until
 from harness.sql_server import Server
-from harness.streams import create, keys_of_partition, read_records, run, running, until, wait_running
+from harness.streams import create, keys_of_partition, read_records, read_values, run, running, until, wait_running
 from ottla.client import Admin, ErrorCode, KafkaError, OffsetAndMetadata, Producer, TopicPartition, sync
 from ottla.streams import App, Record, Tumbling
 from ottla.streams.runtime import keyed_inputs
@@ -463,5 +463,29 @@ def test_a_switch_skips_no_record_of_an_application_that_began_at_the_end(cluste
             await until(lambda: has_positions(worker))
             await send_key(bootstrap, empty, 1, misplaced)
             assert [record.key for record in await read_records(bootstrap, f"{name}-out", 1)] == [misplaced]
+
+    run(main())
+
+
+def test_the_internal_topics_accept_the_records_of_an_input(cluster: clusters.Cluster, name: str) -> None:
+    bootstrap, topic = cluster.bootstrap, f"{name}-in"
+    app = App(name, bootstrap, exactly_once=True, dead_letter_topic=f"{name}-dead")
+    documents = app.table(topic, key=str, value=str, name="documents")
+    sizes = documents.to_stream().group_by(len, key=int, name="sizes").reduce(max, name="last").map(len)
+    sizes.to_stream().to(f"{name}-out", key=int, value=int)
+    (misplaced,) = keys_of_partition(0, 2)
+    # Compressed, they are far below the limit of the input, which therefore says nothing about their size.
+    document, unreadable = b"x" * 3_000_000, b"\xff" * 3_000_000
+
+    async def main() -> None:
+        await create(bootstrap, {topic: 2, f"{name}-out": 1})
+        async with Producer(bootstrap, compression="gzip", max_request_size=4_000_000) as producer:
+            for value in (unreadable, document):
+                await producer.send(topic, value, key=misplaced, partition=1)
+        async with running(app) as worker:
+            (size,) = await read_values(bootstrap, f"{name}-out", 1)
+            assert int.from_bytes(size or b"") == len(document)
+            assert await read_values(bootstrap, f"{name}-dead", 1) == [unreadable]
+            assert len(worker.inspector.topology.repartition_topics()) == 2
 
     run(main())

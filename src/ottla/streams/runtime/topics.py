@@ -1,15 +1,16 @@
 """The topics of a program: checked and created before it runs, and shortened while it does."""
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.client import Admin, AuthorizationError, ConfigResource, ErrorCode, KafkaError, NewTopic, TopicPartition
 from ottla.runtime.logging import get_logger
 from ottla.streams.runtime.copartitioning import internal_partitions
-from ottla.streams.runtime.settings import Settings
+from ottla.streams.runtime.settings import RECORD_BYTES_MAX, Settings
 from ottla.streams.topology import Topology
 
 log = get_logger(__name__)
@@ -17,11 +18,13 @@ log = get_logger(__name__)
 REPARTITION: Final = {
     "cleanup.policy": "delete",
     "retention.ms": "-1",
-    "segment.bytes": "52428800",
+    "segment.bytes": str(RECORD_BYTES_MAX),  # A record must fit into a segment.
     "message.timestamp.type": "CreateTime",
 }
 CHANGELOG: Final = {"cleanup.policy": "compact", "message.timestamp.type": "CreateTime"}
 PURGE_SECONDS: Final = 30.0
+_SIZE_LIMIT: Final = "max.message.bytes"
+_REFUSALS: Final = (ErrorCode.POLICY_VIOLATION, ErrorCode.INVALID_CONFIG)
 
 
 class Retention(Struct, frozen=True, kw_only=True):
@@ -60,16 +63,38 @@ async def create_topics(
         NewTopic(name, partitions, settings.replication_factor, {**configs[name], **settings.topic_config})
         for name, partitions in internal.items()
     ]
-    outputs = {sink.topic for sink in topology.sinks()} | {*filter(None, side_outputs)}
-    wanted += [NewTopic(name) for name in sorted(outputs - repartitions)]
+    copies = sorted(filter(None, side_outputs))
+    wanted += [
+        NewTopic(name) for name in sorted({sink.topic for sink in topology.sinks()}.union(copies) - repartitions)
+    ]
     wanted = [topic for topic in wanted if topic.name not in existing]
-    for name, result in (await admin.create_topics(wanted)).items() if wanted else ():
+    record_bytes_max = max(RECORD_BYTES_MAX, settings.producer["max_request_size"])
+    existing |= await _create(admin, wanted, dict.fromkeys([*internal, *copies], record_bytes_max))
+    return existing | internal
+
+
+async def _create(admin: Admin, topics: Sequence[NewTopic], size_limits: Mapping[str, int]) -> dict[str, int]:
+    """Create topics, some with a default for ``max.message.bytes``. Return the partition counts of the new ones."""
+    requested = [
+        replace(topic, config={_SIZE_LIMIT: str(size_limits[topic.name]), **topic.config})
+        if topic.name in size_limits
+        else topic
+        for topic in topics
+    ]
+    counts: dict[str, int] = {}
+    refused: set[str] = set()
+    for name, result in (await admin.create_topics(requested)).items() if topics else ():
         if not isinstance(result, KafkaError):
             log.info("topic created", topic=name)
-            existing[name] = result.partitions
+            counts[name] = result.partitions
+        elif result.code in _REFUSALS and name in size_limits:  # Hosted clusters cap the limit.
+            log.warning("creating a topic with the cluster's max.message.bytes", topic=name, refusal=result)
+            refused.add(name)
         elif result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
             raise result
-    return existing | internal
+    if refused:
+        counts |= await _create(admin, [topic for topic in topics if topic.name in refused], {})
+    return counts
 
 
 async def retentions_of(admin: Admin, changelogs: Iterable[str]) -> dict[str, Retention]:
