@@ -1,6 +1,6 @@
 """Which records a program reads, and in which order: joins on a backlog, and the settings of its consumer.
 
-Covers: streams/runtime/intake, streams/runtime/reader, streams/runtime/settings, streams/worker.
+Covers: streams/runtime/intake, streams/runtime/inputs/reader, streams/runtime/settings, streams/worker.
 """
 
 from __future__ import annotations
@@ -121,7 +121,7 @@ def test_latest_skips_old_input_but_nothing_in_a_repartition_topic_or_after_a_fa
 def test_a_partition_that_is_added_to_a_running_task_is_committed(
     cluster: Cluster, name: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("ottla.streams.runtime.partition_watch.INTERVAL_SECONDS", 0.1)
+    monkeypatch.setattr("ottla.streams.runtime.inputs.partition_watch.INTERVAL_SECONDS", 0.1)
     added = TopicPartition(f"{name}-small", 1)
 
     async def main() -> None:

@@ -33,15 +33,15 @@ from ottla.streams.runtime.committer import Committer
 from ottla.streams.runtime.global_stores import GlobalStore, load_all
 from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.idleness import confirm_end_offsets
+from ottla.streams.runtime.inputs.poller import Poller
+from ottla.streams.runtime.inputs.reader import Reader
 from ottla.streams.runtime.intake import Intake
 from ottla.streams.runtime.keyed_inputs import KeyedInputs
 from ottla.streams.runtime.limits import steps, stopping
 from ottla.streams.runtime.limits.steps import StepPlanner
 from ottla.streams.runtime.limits.stopping import stop_deadline
 from ottla.streams.runtime.limits.ticks import Ticks
-from ottla.streams.runtime.poller import Poller
 from ottla.streams.runtime.processing import Inline, Processing
-from ottla.streams.runtime.reader import Reader
 from ottla.streams.runtime.restorer import Restorer
 from ottla.streams.runtime.settings import Program, settings_of
 from ottla.streams.runtime.standbys import Standbys

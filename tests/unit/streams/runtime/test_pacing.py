@@ -1,5 +1,5 @@
 """A worker that retries from its last commit reports the cause, and an idle one rarely wakes up.
-Covers: streams/worker, streams/runtime/poller, streams/embedding."""
+Covers: streams/worker, streams/runtime/inputs/poller, streams/embedding."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from ottla.client._consumer.consumer import IDLE_FETCH_EXTRA_MS
 from ottla.runtime.supervisor import Supervisor
 from ottla.streams.app import App
 from ottla.streams.embedding import Pacing
-from ottla.streams.runtime.poller import IDLE_POLL_SECONDS
+from ottla.streams.runtime.inputs.poller import IDLE_POLL_SECONDS
 from ottla.streams.worker import POLL_SECONDS, Worker
 
 
@@ -59,7 +59,7 @@ async def test_an_idle_worker_waits_long_until_it_is_woken(wake: Callable[[Worke
         await asyncio.Event().wait()
 
     consumer.poll.side_effect = wait_for_ever
-    with patch.multiple("ottla.streams.runtime.poller", time=Mock(monotonic=lambda: 50.0), coalesced=float):
+    with patch.multiple("ottla.streams.runtime.inputs.poller", time=Mock(monotonic=lambda: 50.0), coalesced=float):
         assert await worker._poll() == []
         consumer.poll.side_effect = None
         await worker._poll()
@@ -71,7 +71,7 @@ async def test_an_idle_worker_waits_long_until_it_is_woken(wake: Callable[[Worke
 async def test_an_idle_worker_takes_a_turn_before_its_lease_expires(session_ms: int, heartbeat_ms: int) -> None:
     config = {"session.timeout.ms": session_ms, "heartbeat.interval.ms": heartbeat_ms}
     worker, consumer = joined_worker(Pacing(sleeps_when_idle=True), config)
-    with patch("ottla.streams.runtime.poller.coalesced", float):
+    with patch("ottla.streams.runtime.inputs.poller.coalesced", float):
         await worker._poll()
     (seconds,) = consumer.poll.call_args.args
     assert 1 < seconds < (session_ms - heartbeat_ms) / 1000

@@ -1,4 +1,4 @@
-"""The workers of a process share one lookup of their inputs. Covers: streams/runtime/partition_watch."""
+"""The workers of a process share one lookup of their inputs. Covers: streams/runtime/inputs/partition_watch."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from ottla.streams.runtime import partition_watch
-from ottla.streams.runtime.partition_watch import PartitionWatch
+from ottla.streams.runtime.inputs import partition_watch
+from ottla.streams.runtime.inputs.partition_watch import PartitionWatch
 
 Counts = asyncio.Queue[Mapping[str, int]]
 

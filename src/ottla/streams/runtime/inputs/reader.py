@@ -9,10 +9,10 @@ from ottla.client import AuthorizationError, Consumer, KafkaError, RecordBatch, 
 from ottla.client._internal import expire_metadata
 from ottla.streams.errors import TopologyError
 from ottla.streams.runtime.health import Health
+from ottla.streams.runtime.inputs.partition_watch import PartitionWatch
 from ottla.streams.runtime.intake import input_of
 from ottla.streams.runtime.keyed_inputs import KeyedInputs
 from ottla.streams.runtime.limits.queues import QueueBudget
-from ottla.streams.runtime.partition_watch import PartitionWatch
 from ottla.streams.runtime.settings import Settings
 from ottla.streams.runtime.tasks import AssignedTasks
 
