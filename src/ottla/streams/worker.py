@@ -419,9 +419,10 @@ class Worker(RebalanceListener):
     def _seconds_to_commit(self) -> float:
         intakes = self._running.values()
         seconds = self._commits.seconds_left(intake.task for intake in intakes)
-        delay_ms = self._pacing.backlog_commit_interval_ms - self._app.commit_interval_ms
-        if delay_ms > 0 and any(intake.has_backlog() for intake in intakes):
-            seconds += delay_ms / 1000
+        delay_seconds = (self._pacing.backlog_commit_interval_ms - self._app.commit_interval_ms) / 1000
+        # After a sleep the commit is due in any case, and looking for a backlog is much of an idle turn.
+        if delay_seconds > 0 and seconds + delay_seconds > 0 and any(intake.has_backlog() for intake in intakes):
+            seconds += delay_seconds
         return seconds
 
     async def _process(self, ends_at: float) -> bool:

@@ -82,7 +82,8 @@ class AssignedTasks:
 
     @property
     def input_topics(self) -> Collection[str]:
-        return self._part_of.keys()
+        """The topics that the tasks read, except the repartition topics."""
+        return self._part_of.keys() - self._repartitions
 
     def id_of(self, topic: str, partition: int) -> TaskId:
         return self._part_of[topic], partition
