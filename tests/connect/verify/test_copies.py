@@ -7,6 +7,7 @@ import re
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -22,7 +23,12 @@ from harness.processes import wait_until
 from harness.verification import SECONDS, Verifier, differences, writing
 from ottla.cli.main import run
 from ottla.client import ConfigResource
-from ottla.client.sync import Admin
+from ottla.client.sync import Admin, Producer
+from ottla.connect.config.allowed_directories import AllowedDirectories
+from ottla.connect.connectors.databases.drivers import connect
+from ottla.connect.copies.urls import parse_source
+from ottla.connect.verify.copy.queries import Selection
+from ottla.connect.verify.copy.sides import DatabaseSide
 
 pytestmark = pytest.mark.timeout(300)
 
@@ -211,6 +217,26 @@ def test_mysql_is_copied_exactly_and_repaired(verifier: Verifier, mysql: Mariadb
     assert differences(report) == {"pages": [({"id": key}, "different", "ratio") for key in (1, 2**64 - 1)]}
 
 
+@pytest.mark.parametrize("key", [[0], [1, 4]])
+def test_equal_rows_have_equal_checksums_in_both_databases(mysql: Mariadb, postgres: Postgres, key: list[int]) -> None:
+    """Otherwise the result is still right, but all rows are fetched."""
+    rows = "(-1, 'é', 1.50, '2024-01-02 03:04:00.10', '2024-01-02', 'b'), (2, '', NULL, NULL, '1999-12-31', NULL)"
+    sums = []
+    for server, moment, binary in ((mysql, "datetime(6)", "blob"), (postgres, "timestamp", "bytea")):
+        with database_in(server) as database:
+            database.run(f"CREATE TABLE t (id int, name text, price decimal(9, 2), at {moment}, day date, b {binary})")
+            database.run(f"INSERT INTO t VALUES {rows}")
+            address = parse_source(database.url).address
+            with closing(DatabaseSide(partial(connect, address, AllowedDirectories()))) as side:
+                columns = side.columns(["t"])
+                selection = Selection(
+                    dialect=side.dialect, table="t", columns=columns, key=key, has_integer_key=key == [0]
+                )
+                sums.append(side.checksums(selection))
+    assert sums[0] == sums[1]
+    assert len(sums[0]) == 2
+
+
 def test_another_run_keeps_masks_and_tables_and_verify_says_what_it_has_compared(
     verifier: Verifier, postgres: Postgres
 ) -> None:
@@ -226,13 +252,20 @@ def test_another_run_keeps_masks_and_tables_and_verify_says_what_it_has_compared
             printed = ottla(verifier, "verify", name)
             assert "compared the topics with the sink's tables\nno source database was read: " in printed
             assert "column.mask.with" in printed
+            copy.run("COMMENT ON COLUMN users.id IS NULL")  # The sink no longer takes the table for its own.
+            assert re.search("warning: .* was not rebuilt", ottla(verifier, "resync", name, "users"))
 
 
-def test_verify_answers_for_the_other_tables_if_one_ends_the_connection(verifier: Verifier, postgres: Postgres) -> None:
+def test_verify_answers_for_equal_tables_despite_a_bad_table_and_a_failed_sink(
+    verifier: Verifier, postgres: Postgres
+) -> None:
     with database_in(postgres) as shop, database_in(postgres) as copy:
         shop.run(*(f"CREATE TABLE {table} (id int PRIMARY KEY); INSERT INTO {table} VALUES (1)" for table in "abc"))
         with copying(verifier, shop.url, copy.url) as name:
             copy.run("DROP TABLE b", "CREATE VIEW b AS SELECT pg_terminate_backend(pg_backend_pid())::int AS id")
+            with Producer(verifier.bootstrap) as producer:
+                producer.send(f"{name}.public.b", b"no JSON", key=b"1")
+            wait_for_status(verifier, name, "sink is FAILED")
             report = verifier.report(name)
     assert verdicts(report) == {"public.a": "equal", "public.b": "unknown", "public.c": "equal"}
 
