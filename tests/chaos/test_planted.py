@@ -41,7 +41,7 @@ IN_CI = {
     "forget-aborted-transactions",
     "mark-half-of-a-transaction",
 }
-"""A bug for each kind of workload, and one for power cuts. The others test the same checker, and run in `tools/soak`."""
+"""A bug for each kind of workload, and one for power cuts. `tools/soak` runs the others."""
 ELSEWHERE = {
     "ignore-conditions": "test_accounts",
     "skip-the-first-record-of-a-key": "test_accounts",
