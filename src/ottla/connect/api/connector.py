@@ -9,7 +9,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from typing import ClassVar, Literal, Protocol
 
 from ottla.client import RecordMetadata, TopicPartition
-from ottla.connect.api.connector_settings import TASKS_MAX_SETTING
+from ottla.connect.api.connector_settings import MAX_TASKS
 from ottla.connect.api.context import SinkContext, SourceContext
 from ottla.connect.api.errors import ConfigError
 from ottla.connect.api.findings import Finding
@@ -53,8 +53,7 @@ class Connector(Protocol):
 
     def task_count(self, config: Values) -> int:
         """Return how many tasks can share the work; at most ``tasks.max`` are started."""
-        count: int = config[TASKS_MAX_SETTING]
-        return count
+        return config[MAX_TASKS]
 
 
 class SourceTask(Protocol):

@@ -37,7 +37,7 @@ COMMON: Final = Definition(
         CONNECTOR_CLASS := Setting(
             "connector.class", Type.STRING, "The full or simple class name.", required=True, importance="HIGH"
         ),
-        TASKS_MAX_SETTING := Setting(
+        MAX_TASKS := Setting(
             "tasks.max", Type.INT, "The maximum number of tasks.", default=1, minimum=1, maximum=TASKS_MAX
         ),
         *CONVERTER_SETTINGS,

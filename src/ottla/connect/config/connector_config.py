@@ -12,13 +12,13 @@ from ottla.connect.api.connector import SinkConnector, SourceConnector
 from ottla.connect.api.connector_settings import (
     COMMON,
     ERRORS_DEADLETTERQUEUE_TOPIC_NAME,
+    MAX_TASKS,
     NAME,
     OFFSETS_STORAGE_TOPIC,
     OFFSETS_TOPIC,
     OVERRIDES,
     SINK,
     SOURCE,
-    TASKS_MAX_SETTING,
     TOPICS,
     TOPICS_REGEX,
 )
@@ -262,7 +262,7 @@ def task_count(config: Mapping[str, str]) -> int:
     with suppress(Exception):
         plugin = plugin_of(config, stored=True)
         values = definition_of(plugin).validate(config, others=config.keys())
-        return max(1, min(int(values[TASKS_MAX_SETTING]), _load(plugin)().task_count(values)))
+        return max(1, min(int(values[MAX_TASKS]), _load(plugin)().task_count(values)))
     return 1
 
 

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.connect.api.connector_settings import CONNECTOR_CLASS, TOPICS, TOPICS_REGEX, TRANSFORM_ALIASES
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.copies.reports import Phase
@@ -25,7 +26,7 @@ class CapturedTable(Struct, frozen=True, kw_only=True):
 
 def captured_tables(source: Values, offsets: Iterable[Mapping[str, Any]]) -> list[CapturedTable]:
     """Return a source's tables. There are none if transforms may have sent their events to other topics."""
-    if source["transforms"]:
+    if source[TRANSFORM_ALIASES]:
         return []
     names = names_of(source)
     tables = []
@@ -47,11 +48,11 @@ def names_of(source: Values) -> Names:
 
 
 def is_postgres(source: Values) -> bool:
-    return "postgres" in source["connector.class"].lower()
+    return "postgres" in source[CONNECTOR_CLASS].lower()
 
 
 def reads(sink: Values, topic: str) -> bool:
     """Return True if a sink subscribes to a topic."""
-    if sink["topics"]:
-        return topic in sink["topics"]
-    return is_selected_by(re.compile(sink["topics.regex"]), topic)
+    if sink[TOPICS]:
+        return topic in sink[TOPICS]
+    return is_selected_by(re.compile(sink[TOPICS_REGEX]), topic)

@@ -20,7 +20,7 @@ from ottla.connect.connectors.debezium.comparison.index import TopicIndex, tempo
 from ottla.connect.connectors.debezium.comparison.rules import SameValues
 from ottla.connect.connectors.debezium.comparison.shape import Conversion, NotComparableError, Shape
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.settings import select_overrides, snapshot_mode
+from ottla.connect.connectors.debezium.settings import TOPIC_PREFIX, select_overrides, snapshot_mode
 from ottla.connect.connectors.debezium.snapshot_queue import Baseline
 from ottla.connect.connectors.debezium.table_reader import CaptureConnector, TableReader
 from ottla.connect.tasks.contexts import SourceTaskContext
@@ -177,7 +177,7 @@ class _Verification:
     def __init__(self, config: ConnectorConfig, sides: _Sides) -> None:
         self._sides = sides
         self._control = sides.control
-        self._server = {"server": config.values["topic.prefix"]}
+        self._server = {"server": config.values[TOPIC_PREFIX]}
         self._overrides = select_overrides(config.values)
         self._has_transforms = bool(config.transforms)
         self._reports: dict[str, TableReport] = {}

@@ -97,9 +97,9 @@ class DatagenSource(SourceTask):
     """Draws records at random intervals."""
 
     def __init__(self, config: Values, context: SourceContext, model: Model, key: str) -> None:
-        self._topic: str = config[KAFKA_TOPIC]
+        self._topic = config[KAFKA_TOPIC]
         self._interval_seconds: float = max(0, config[MAX_INTERVAL]) / 1000
-        self._iterations: int = config[ITERATIONS]
+        self._iterations = config[ITERATIONS]
         self._context = context
         self._model = model
         self._key = model.type.field(key)

@@ -7,7 +7,7 @@ from zlib import crc32
 
 from msgspec import Struct
 
-from ottla.connect.api import Values
+from ottla.connect.api import Setting, Type, Values
 from ottla.formats.java.regex import Regex
 
 # A comma separates patterns unless it is escaped or within brackets, as in `\d{1,3}`.
@@ -40,6 +40,43 @@ class Patterns:
         return any(pattern.fullmatch(name) for pattern in self._patterns)
 
 
+class NameLists(NamedTuple):
+    """The settings for a ``NameFilter``."""
+
+    included: Setting[str | None]
+    excluded: Setting[str | None]
+
+
+def name_lists(subject: str, names: str) -> NameLists:
+    """Return the include and the exclude list of ``subject``, whose patterns match ``names``."""
+    return NameLists(
+        Setting(
+            f"{subject}.include.list",
+            Type.STRING,
+            f"Regular expressions for the {names} to capture.",
+            aliases=(f"{subject}.whitelist",),
+            validator=Patterns,
+        ),
+        Setting(
+            f"{subject}.exclude.list",
+            Type.STRING,
+            f"Regular expressions for the {names} to leave out.",
+            aliases=(f"{subject}.blacklist",),
+            validator=Patterns,
+        ),
+    )
+
+
+TABLE_LISTS: Final = name_lists("table", "tables, with their schema or database,")
+COLUMN_LISTS: Final = name_lists("column", "columns, with their qualified table,")
+SNAPSHOT_INCLUDE_COLLECTION_LIST: Final = Setting(
+    "snapshot.include.collection.list",
+    Type.STRING,
+    "Regular expressions for the captured tables that get a snapshot; by default all.",
+    validator=Patterns,
+)
+
+
 class NameFilter(Struct, frozen=True, kw_only=True):
     """An include list and an exclude list."""
 
@@ -47,11 +84,8 @@ class NameFilter(Struct, frozen=True, kw_only=True):
     excluded: Patterns
 
     @classmethod
-    def parse(cls, config: Values, subject: str) -> Self:
-        """Read ``SUBJECT.include.list`` and ``SUBJECT.exclude.list``."""
-        return cls(
-            included=Patterns(config[f"{subject}.include.list"]), excluded=Patterns(config[f"{subject}.exclude.list"])
-        )
+    def parse(cls, config: Values, lists: NameLists) -> Self:
+        return cls(included=Patterns(config[lists.included]), excluded=Patterns(config[lists.excluded]))
 
     def __contains__(self, name: str) -> bool:
         return name in self.included if self.included else name not in self.excluded
@@ -66,12 +100,12 @@ class TableFilter(Struct, frozen=True, kw_only=True):
     """Empty for all tables."""
 
     @classmethod
-    def parse(cls, config: Values, namespaces: str) -> Self:
-        """``namespaces`` is the subject of the lists above tables: `schema` or `database`."""
+    def parse(cls, config: Values, namespaces: NameLists) -> Self:
+        """``namespaces`` are the lists of schemas, or of databases."""
         return cls(
             namespaces=NameFilter.parse(config, namespaces),
-            tables=NameFilter.parse(config, "table"),
-            snapshotted=Patterns(config["snapshot.include.collection.list"]),
+            tables=NameFilter.parse(config, TABLE_LISTS),
+            snapshotted=Patterns(config[SNAPSHOT_INCLUDE_COLLECTION_LIST]),
         )
 
     def __contains__(self, table: TableId) -> bool:

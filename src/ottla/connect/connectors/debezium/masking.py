@@ -8,14 +8,19 @@ from typing import Any, Final, Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.connect.api import ConfigError, DataType, Values
+from ottla.connect.api import ConfigError, DataType, Values, family
 from ottla.connect.connectors.debezium.filters import Patterns
 from ottla.connect.connectors.debezium.value_types import Convert
 
+MASKS: Final = (
+    _TRUNCATE := family("column.truncate.to.*", "`LENGTH.chars`: the columns to shorten."),
+    _ASTERISKS := family("column.mask.with.*", "`LENGTH.chars`: the columns to replace by asterisks."),
+    _HASH := family("column.mask.hash.*", "`[v2.]ALGORITHM.with.salt.SALT`: the columns to replace by a hash."),
+)
 _FAMILIES: Final = {
-    "column.truncate.to.": (re.compile(r"(?P<length>\d{1,9})\.chars"), "LENGTH.chars"),
-    "column.mask.with.": (re.compile(r"(?P<length>\d{1,6})\.chars"), "LENGTH.chars"),
-    "column.mask.hash.": (
+    _TRUNCATE: (re.compile(r"(?P<length>\d{1,9})\.chars"), "LENGTH.chars"),
+    _ASTERISKS: (re.compile(r"(?P<length>\d{1,6})\.chars"), "LENGTH.chars"),
+    _HASH: (
         re.compile(r"(?P<v2>v2\.)?(?P<algorithm>[^.]+)\.with\.salt\.(?P<salt>.+)"),
         "ALGORITHM.with.salt.SALT",
     ),
@@ -48,8 +53,9 @@ class Mask(Struct, frozen=True):
 
 def parse_masks(config: Values) -> Iterator[Mask]:
     """Yield the masks, those that hide a value first. Raises ``ConfigError``."""
-    for prefix, (form, usage) in reversed(_FAMILIES.items()):
-        for suffix, columns in config[f"{prefix}*"].items():
+    for setting, (form, usage) in reversed(_FAMILIES.items()):
+        prefix = setting.name.removesuffix("*")
+        for suffix, columns in config[setting].items():
             try:
                 if (parts := form.fullmatch(suffix)) is None:
                     raise ValueError(f"the name must have the form {prefix}{usage}")

@@ -3,12 +3,14 @@
 import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
-from typing import Final, Literal, Self
+from typing import Final, Self
 
 from msgspec import Struct
 
 from ottla.connect.api import Values
+from ottla.connect.connectors.debezium import settings
 from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.settings import Adjustment
 from ottla.formats.types.name_adjustment import adjusted_field_name, adjusted_schema_name, replaced
 
 _NOT_IN_TOPIC: Final = re.compile(r"[^A-Za-z0-9._-]")
@@ -21,28 +23,30 @@ class Names(Struct, frozen=True, kw_only=True):
     delimiter: str
     escapes_topics: bool
     omits_namespace: bool
-    schema_mode: Literal["none", "avro", "avro_unicode"]
-    field_mode: Literal["none", "avro", "avro_unicode"]
+    schema_mode: Adjustment
+    field_mode: Adjustment
     heartbeat_topic: str
     transaction_topic: str
 
     @classmethod
     def parse(cls, config: Values, *, has_schemas: bool) -> Self:
         """Read a valid configuration."""
-        strategy = config["topic.naming.strategy"]
-        prefix = config["topic.prefix"]
-        delimiter = config["topic.delimiter"]
+        strategy = config[settings.TOPIC_NAMING_STRATEGY]
+        prefix = config[settings.TOPIC_PREFIX]
+        delimiter = config[settings.TOPIC_DELIMITER]
         # Debezium 1.x, which had no topic.prefix, always adjusted the names of schemas.
-        is_old = config.keys["topic.prefix"] == "database.server.name"
+        is_old = config.keys[settings.TOPIC_PREFIX.name] == "database.server.name"
         return cls(
             prefix=prefix,
             delimiter=delimiter,
             escapes_topics="Unicode" in strategy,
             omits_namespace=has_schemas and ".Default" in strategy,
-            schema_mode=config["schema.name.adjustment.mode"] or ("avro" if is_old else "none"),
-            field_mode=config["field.name.adjustment.mode"] or ("avro" if config["sanitize.field.names"] else "none"),
-            heartbeat_topic=config["topic.heartbeat.name"] or config["topic.heartbeat.prefix"] + delimiter + prefix,
-            transaction_topic=prefix + delimiter + config["topic.transaction"],
+            schema_mode=config[settings.SCHEMA_NAME_ADJUSTMENT_MODE] or ("avro" if is_old else "none"),
+            field_mode=config[settings.FIELD_NAME_ADJUSTMENT_MODE]
+            or ("avro" if config[settings.SANITIZE_FIELD_NAMES] else "none"),
+            heartbeat_topic=config[settings.TOPIC_HEARTBEAT_NAME]
+            or config[settings.TOPIC_HEARTBEAT_PREFIX] + delimiter + prefix,
+            transaction_topic=prefix + delimiter + config[settings.TOPIC_TRANSACTION],
         )
 
     def topic(self, table: TableId) -> str:

@@ -6,7 +6,15 @@ from typing import Literal
 from msgspec import Struct
 
 from ottla.connect.api import SourceRecord, Values
-from ottla.connect.connectors.debezium.filters import NameFilter, Patterns, TableId, table_rules
+from ottla.connect.connectors.debezium import settings
+from ottla.connect.connectors.debezium.filters import (
+    COLUMN_LISTS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    NameFilter,
+    Patterns,
+    TableId,
+    table_rules,
+)
 from ottla.connect.connectors.debezium.masking import Mask, parse_masks
 from ottla.connect.connectors.debezium.settings import select_overrides, snapshot_mode
 from ottla.formats.java.regex import Regex
@@ -58,7 +66,7 @@ class CaptureOptions(Struct, frozen=True, kw_only=True):
     skips_unchanged_rows: bool
     tracks_transactions: bool
     has_context_headers: bool
-    bad_row_mode: Literal["fail", "warn", "skip", "ignore"]
+    bad_row_mode: settings.BadRowMode
 
     takes_snapshots: bool
     snapshotted_tables: Patterns
@@ -87,44 +95,46 @@ class CaptureOptions(Struct, frozen=True, kw_only=True):
 
 def capture_options(config: Values) -> CaptureOptions:
     """Parse a configuration that has been validated."""
-    is_notified = "sink" in config["notification.enabled.channels"]
+    is_notified = "sink" in config[settings.NOTIFICATION_ENABLED_CHANNELS]
     return CaptureOptions(
-        prefix=config["topic.prefix"],
-        server_address=f"{config['database.hostname']}:{config['database.port']}",
+        prefix=config[settings.TOPIC_PREFIX],
+        server_address=f"{config[settings.DATABASE_HOSTNAME]}:{config[settings.DATABASE_PORT]}",
         columns=_column_options(config),
-        skipped_operations=frozenset(config["skipped.operations"]) & {"c", "u", "d"},
+        skipped_operations=frozenset(config[settings.SKIPPED_OPERATIONS]) & {"c", "u", "d"},
         truncate_mode=_truncate_mode(config),
-        copies_keyless=config["keyless.table.handling.mode"] == "copy",
-        emits_tombstones=config["tombstones.on.delete"],
-        skips_unchanged_rows=config["skip.messages.without.change"],
-        tracks_transactions=config["provide.transaction.metadata"],
-        has_context_headers=config["extended.headers.enabled"],
-        bad_row_mode=config["event.processing.failure.handling.mode"],
+        copies_keyless=config[settings.KEYLESS_TABLE_HANDLING_MODE] == "copy",
+        emits_tombstones=config[settings.TOMBSTONES_ON_DELETE],
+        skips_unchanged_rows=config[settings.SKIP_MESSAGES_WITHOUT_CHANGE],
+        tracks_transactions=config[settings.PROVIDE_TRANSACTION_METADATA],
+        has_context_headers=config[settings.EXTENDED_HEADERS_ENABLED],
+        bad_row_mode=config[settings.EVENT_PROCESSING_FAILURE_HANDLING_MODE],
         takes_snapshots=snapshot_mode(config) != "no_data",
-        snapshotted_tables=Patterns(config["snapshot.include.collection.list"]),
+        snapshotted_tables=Patterns(config[SNAPSHOT_INCLUDE_COLLECTION_LIST]),
         snapshot_queries=select_overrides(config),
-        delay_seconds={name: config[name] / 1000 for name in ("snapshot.delay.ms", "streaming.delay.ms")},
-        heartbeat_seconds=config["heartbeat.interval.ms"] / 1000,
-        heartbeat_query=config["heartbeat.action.query"],
-        notification_topic=config["notification.sink.topic.name"] if is_notified else None,
+        delay_seconds={
+            delay.name: config[delay] / 1000 for delay in (settings.SNAPSHOT_DELAY_MS, settings.STREAMING_DELAY_MS)
+        },
+        heartbeat_seconds=config[settings.HEARTBEAT_INTERVAL_MS] / 1000,
+        heartbeat_query=config[settings.HEARTBEAT_ACTION_QUERY],
+        notification_topic=config[settings.NOTIFICATION_SINK_TOPIC_NAME] if is_notified else None,
         signal_topic=_signal_topic(config),
-        batch_size=config["max.batch.size"],
-        poll_seconds=config["poll.interval.ms"] / 1000,
+        batch_size=config[settings.MAX_BATCH_SIZE],
+        poll_seconds=config[settings.POLL_INTERVAL_MS] / 1000,
     )
 
 
 def _column_options(config: Values) -> ColumnOptions:
     key_rules = [
         KeyRule(tables=tables, columns=[Patterns(part) for part in columns.split(",")])
-        for tables, columns in table_rules(config["message.key.columns"])
+        for tables, columns in table_rules(config[settings.MESSAGE_KEY_COLUMNS])
     ]
     return ColumnOptions(
-        included=NameFilter.parse(config, "column"),
+        included=NameFilter.parse(config, COLUMN_LISTS),
         key_rules=key_rules,
         masks=list(parse_masks(config)),
-        described_columns=Patterns(config["column.propagate.source.type"]),
-        described_types=Patterns(config["datatype.propagate.source.type"]),
-        fails_on_conversion=config["event.converting.failure.handling.mode"] == "fail",
+        described_columns=Patterns(config[settings.COLUMN_PROPAGATE_SOURCE_TYPE]),
+        described_types=Patterns(config[settings.DATATYPE_PROPAGATE_SOURCE_TYPE]),
+        fails_on_conversion=config[settings.EVENT_CONVERTING_FAILURE_HANDLING_MODE] == "fail",
     )
 
 
@@ -136,19 +146,21 @@ def is_keyed_change(config: Values, record: SourceRecord) -> bool:
 
 
 def _truncate_mode(config: Values) -> TruncateMode:
-    if config["truncate.handling.mode"] == "include" or "t" not in config["skipped.operations"]:
+    if config[settings.TRUNCATE_HANDLING_MODE] == "include" or "t" not in config[settings.SKIPPED_OPERATIONS]:
         return "event"
     # Both settings skip truncates by default, as in Debezium. Only an explicit setting asks for a stale copy.
-    if "skipped.operations" in config or "truncate.handling.mode" in config:
+    if settings.SKIPPED_OPERATIONS in config or settings.TRUNCATE_HANDLING_MODE in config:
         return "skip"
     return "deletes"
 
 
 def _signal_topic(config: Values) -> SignalTopic | None:
-    if "kafka" not in config["signal.enabled.channels"]:
+    if "kafka" not in config[settings.SIGNAL_ENABLED_CHANNELS]:
         return None
     return SignalTopic(
-        name=config["signal.kafka.topic"] or f"{config['topic.prefix']}-signal",
-        bootstrap_servers=config["signal.kafka.bootstrap.servers"],
-        consumer_settings={name: value for name, value in config["signal.consumer.*"].items() if name != "group.id"},
+        name=config[settings.SIGNAL_KAFKA_TOPIC] or f"{config[settings.TOPIC_PREFIX]}-signal",
+        bootstrap_servers=config[settings.SIGNAL_KAFKA_BOOTSTRAP_SERVERS],
+        consumer_settings={
+            name: value for name, value in config[settings.SIGNAL_CONSUMER_FAMILY].items() if name != "group.id"
+        },
     )

@@ -2,45 +2,38 @@
 
 import re
 from collections.abc import Iterator
-from typing import Final, Literal
+from typing import Final, Literal, get_args
 
 from ottla.connect.api import ConfigError, Setting, Type, Values
-from ottla.connect.connectors.debezium.filters import Patterns, table_rules
-from ottla.connect.connectors.debezium.masking import parse_masks
-from ottla.settings.setting import group, ignored, rejected
+from ottla.connect.connectors.debezium.filters import (
+    COLUMN_LISTS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    TABLE_LISTS,
+    NameLists,
+    Patterns,
+    table_rules,
+)
+from ottla.connect.connectors.debezium.masking import MASKS, parse_masks
+from ottla.settings.setting import family, group, ignored, rejected
 
-SnapshotMode = Literal["always", "initial", "initial_only", "when_needed", "no_data"]
+SnapshotMode = Literal[
+    "always", "initial", "initial_only", "when_needed", "no_data", "recovery", "schema_only_recovery"
+]
+"""Only MySQL has the last two."""
+_GivenSnapshotMode = SnapshotMode | Literal["configuration_based", "never", "schema_only", "exported"]
+BadRowMode = Literal["fail", "warn", "skip", "ignore"]
+Adjustment = Literal["none", "avro", "avro_unicode"]
 
 _STRATEGIES: Final = tuple(
     f"io.debezium.schema.{name}TopicNamingStrategy" for name in ("Schema", "SchemaUnicode", "Default", "DefaultUnicode")
 )
-_ADJUSTMENTS: Final = ("none", "avro", "avro_unicode")
+_ADJUSTMENTS: Final = get_args(Adjustment)
 _BASED: Final = "snapshot.mode.configuration.based."
 
 
-def choice(name: str, documentation: str, default: str, *others: str) -> Setting:
+def choice(name: str, documentation: str, default: str, *others: str) -> Setting[str]:
     """Return a setting with a fixed set of values."""
     return Setting(name, Type.STRING, documentation, default, choices=(default, *others))
-
-
-def name_lists(subject: str, names: str) -> tuple[Setting, Setting]:
-    """Return the include and the exclude list of ``subject``, whose patterns match ``names``."""
-    return (
-        Setting(
-            f"{subject}.include.list",
-            Type.STRING,
-            f"Regular expressions for the {names} to capture.",
-            aliases=(f"{subject}.whitelist",),
-            validator=Patterns,
-        ),
-        Setting(
-            f"{subject}.exclude.list",
-            Type.STRING,
-            f"Regular expressions for the {names} to leave out.",
-            aliases=(f"{subject}.blacklist",),
-            validator=Patterns,
-        ),
-    )
 
 
 def _topic_part(text: str) -> None:
@@ -54,9 +47,18 @@ def _key_rules(text: str) -> None:
             Patterns(part)
 
 
+# Each connector lists these three itself, with its own default or documentation.
+DATABASE_HOSTNAME: Final = Setting(
+    "database.hostname", Type.STRING, "The server's address.", required=True, importance="HIGH"
+)
+DATABASE_PORT: Final = Setting("database.port", Type.INT, "Its port.", 0, minimum=1, maximum=65535)
+DATABASE_INITIAL_STATEMENTS: Final = Setting(
+    "database.initial.statements", Type.STRING, "Run on each new connection; `;;` is a semicolon."
+)
+
 TOPICS: Final = group(
     "Topics and names",
-    Setting(
+    TOPIC_PREFIX := Setting(
         "topic.prefix",
         Type.STRING,
         "The start of all topic names. It also identifies the connector's offsets.",
@@ -65,47 +67,56 @@ TOPICS: Final = group(
         validator=_topic_part,
         importance="HIGH",
     ),
-    Setting("topic.delimiter", Type.STRING, "Separates the parts of a topic name.", ".", validator=_topic_part),
-    Setting("topic.naming.strategy", Type.CLASS, "How topics are named.", _STRATEGIES[0], choices=_STRATEGIES),
-    Setting("topic.transaction", Type.STRING, "The last part of the transaction topic's name.", "transaction"),
-    Setting(
+    TOPIC_DELIMITER := Setting(
+        "topic.delimiter", Type.STRING, "Separates the parts of a topic name.", ".", validator=_topic_part
+    ),
+    TOPIC_NAMING_STRATEGY := Setting(
+        "topic.naming.strategy", Type.CLASS, "How topics are named.", _STRATEGIES[0], choices=_STRATEGIES
+    ),
+    TOPIC_TRANSACTION := Setting(
+        "topic.transaction", Type.STRING, "The last part of the transaction topic's name.", "transaction"
+    ),
+    TOPIC_HEARTBEAT_PREFIX := Setting(
         "topic.heartbeat.prefix",
         Type.STRING,
         "The first part of the heartbeat topic's name.",
         "__debezium-heartbeat",
         aliases=("heartbeat.topics.prefix",),
     ),
-    Setting("topic.heartbeat.name", Type.STRING, "The whole name of the heartbeat topic."),
-    Setting(
+    TOPIC_HEARTBEAT_NAME := Setting("topic.heartbeat.name", Type.STRING, "The whole name of the heartbeat topic."),
+    SCHEMA_NAME_ADJUSTMENT_MODE := Setting[Adjustment | None](
         "schema.name.adjustment.mode",
         Type.STRING,
         "How schema names are made valid for Avro. The default is `none`, or `avro` with `database.server.name`.",
+        default=None,
         choices=_ADJUSTMENTS,
     ),
-    Setting("field.name.adjustment.mode", Type.STRING, "The same for field names.", choices=_ADJUSTMENTS),
-    Setting("sanitize.field.names", Type.BOOLEAN, "The old name for `field.name.adjustment.mode=avro`.", False),
+    FIELD_NAME_ADJUSTMENT_MODE := Setting[Adjustment | None](
+        "field.name.adjustment.mode", Type.STRING, "The same for field names.", default=None, choices=_ADJUSTMENTS
+    ),
+    SANITIZE_FIELD_NAMES := Setting(
+        "sanitize.field.names", Type.BOOLEAN, "The old name for `field.name.adjustment.mode=avro`.", False
+    ),
     *ignored("topic.cache.size", "names are computed once for each table"),
 )
 TABLES: Final = group(
     "Tables and columns",
-    *name_lists("table", "tables, with their schema or database,"),
-    *name_lists("column", "columns, with their qualified table,"),
-    Setting(
+    *TABLE_LISTS,
+    *COLUMN_LISTS,
+    MESSAGE_KEY_COLUMNS := Setting(
         "message.key.columns",
         Type.STRING,
         "Keys other than the primary key: `TABLE:COLUMN,COLUMN;TABLE:COLUMN`.",
         validator=_key_rules,
     ),
-    Setting("column.truncate.to.*", Type.STRING, "`LENGTH.chars`: the columns to shorten."),
-    Setting("column.mask.with.*", Type.STRING, "`LENGTH.chars`: the columns to replace by asterisks."),
-    Setting("column.mask.hash.*", Type.STRING, "`[v2.]ALGORITHM.with.salt.SALT`: the columns to replace by a hash."),
-    Setting(
+    *MASKS,
+    COLUMN_PROPAGATE_SOURCE_TYPE := Setting(
         "column.propagate.source.type",
         Type.STRING,
         "The columns whose schemas get their SQL type as parameters.",
         validator=Patterns,
     ),
-    Setting(
+    DATATYPE_PROPAGATE_SOURCE_TYPE := Setting(
         "datatype.propagate.source.type",
         Type.STRING,
         "The same by type, which follows the qualified table.",
@@ -119,37 +130,57 @@ TABLES: Final = group(
 )
 EVENTS: Final = group(
     "Events",
-    choice("decimal.handling.mode", "The type of decimals.", "precise", "double", "string"),
-    choice(
+    DECIMAL_HANDLING_MODE := choice("decimal.handling.mode", "The type of decimals.", "precise", "double", "string"),
+    TIME_PRECISION_MODE := choice(
         "time.precision.mode",
         "The types of dates and times.",
         *("adaptive", "adaptive_time_microseconds", "connect", "isostring", "microseconds", "nanoseconds"),
     ),
-    choice("binary.handling.mode", "The type of binary data.", "bytes", "base64", "base64-url-safe", "hex"),
-    Setting("include.unknown.datatypes", Type.BOOLEAN, "Whether columns of other types become binary data.", False),
-    Setting("tombstones.on.delete", Type.BOOLEAN, "Whether a tombstone follows each delete event.", True),
-    Setting("skipped.operations", Type.LIST, "The operations without events.", ("t",), choices=(*"cudt", "none")),
-    choice("truncate.handling.mode", "`include` is the old way to get truncate events.", "skip", "include"),
-    choice(
+    BINARY_HANDLING_MODE := choice(
+        "binary.handling.mode", "The type of binary data.", "bytes", "base64", "base64-url-safe", "hex"
+    ),
+    INCLUDE_UNKNOWN_DATATYPES := Setting(
+        "include.unknown.datatypes", Type.BOOLEAN, "Whether columns of other types become binary data.", False
+    ),
+    TOMBSTONES_ON_DELETE := Setting(
+        "tombstones.on.delete", Type.BOOLEAN, "Whether a tombstone follows each delete event.", True
+    ),
+    SKIPPED_OPERATIONS := Setting(
+        "skipped.operations", Type.LIST, "The operations without events.", ("t",), choices=(*"cudt", "none")
+    ),
+    TRUNCATE_HANDLING_MODE := choice(
+        "truncate.handling.mode", "`include` is the old way to get truncate events.", "skip", "include"
+    ),
+    KEYLESS_TABLE_HANDLING_MODE := choice(
         "keyless.table.handling.mode",
         "With `copy`, a sink can follow a table without a key: each snapshot of it begins with a truncate event, and "
         "in PostgreSQL it gets `REPLICA IDENTITY FULL`.",
         *("events", "copy"),
     ),
-    Setting("skip.messages.without.change", Type.BOOLEAN, "Whether to drop updates that change no field.", False),
-    Setting("provide.transaction.metadata", Type.BOOLEAN, "Whether to emit the boundaries of transactions.", False),
-    Setting("extended.headers.enabled", Type.BOOLEAN, "Whether events get the `__debezium.context.` headers.", True),
-    Setting("heartbeat.interval.ms", Type.INT, "The time between heartbeats; 0 for none.", 0, minimum=0),
-    Setting("heartbeat.action.query", Type.STRING, "A statement to run with each heartbeat."),
-    choice(
+    SKIP_MESSAGES_WITHOUT_CHANGE := Setting(
+        "skip.messages.without.change", Type.BOOLEAN, "Whether to drop updates that change no field.", False
+    ),
+    PROVIDE_TRANSACTION_METADATA := Setting(
+        "provide.transaction.metadata", Type.BOOLEAN, "Whether to emit the boundaries of transactions.", False
+    ),
+    EXTENDED_HEADERS_ENABLED := Setting(
+        "extended.headers.enabled", Type.BOOLEAN, "Whether events get the `__debezium.context.` headers.", True
+    ),
+    HEARTBEAT_INTERVAL_MS := Setting(
+        "heartbeat.interval.ms", Type.INT, "The time between heartbeats; 0 for none.", 0, minimum=0
+    ),
+    HEARTBEAT_ACTION_QUERY := Setting("heartbeat.action.query", Type.STRING, "A statement to run with each heartbeat."),
+    EVENT_CONVERTING_FAILURE_HANDLING_MODE := choice(
         "event.converting.failure.handling.mode",
         "For a value that its field cannot hold: write null and log a warning, or treat the row as bad.",
         *("warn", "skip", "fail"),
     ),
-    choice(
+    EVENT_PROCESSING_FAILURE_HANDLING_MODE := Setting[BadRowMode](
         "event.processing.failure.handling.mode",
+        Type.STRING,
         "For a bad row: apply the `errors.` settings, or skip it with or without a warning.",
-        *("fail", "warn", "skip", "ignore"),
+        "fail",
+        choices=("fail", "warn", "skip", "ignore"),
     ),
     choice("source.struct.version", "The layout of the `source` block.", "v2"),
     choice(
@@ -162,26 +193,44 @@ EVENTS: Final = group(
 )
 SNAPSHOTS: Final = group(
     "Snapshots",
-    choice(
+    SNAPSHOT_MODE := Setting[_GivenSnapshotMode](
         "snapshot.mode",
-        "When existing rows are read. `never`, `schema_only` and `exported` are old names.",
-        *("initial", "always", "initial_only", "when_needed", "no_data", "configuration_based"),
-        *("never", "schema_only", "exported"),
-    ),
-    Setting(f"{_BASED}snapshot.data", Type.BOOLEAN, "With `configuration_based`: whether to read rows.", False),
-    Setting(f"{_BASED}start.stream", Type.BOOLEAN, "With `configuration_based`: whether to stream.", False),
-    Setting(f"{_BASED}snapshot.on.data.error", Type.BOOLEAN, "With `configuration_based`: as `when_needed`.", False),
-    Setting(
-        "snapshot.include.collection.list",
         Type.STRING,
-        "Regular expressions for the captured tables that get a snapshot; by default all.",
-        validator=Patterns,
+        "When existing rows are read. `never`, `schema_only` and `exported` are old names.",
+        "initial",
+        choices=(
+            "initial",
+            "always",
+            "initial_only",
+            "when_needed",
+            "no_data",
+            "configuration_based",
+            "never",
+            "schema_only",
+            "exported",
+        ),
     ),
-    Setting("snapshot.select.statement.overrides", Type.LIST, "The tables that have a query of their own.", ()),
-    Setting("snapshot.select.statement.overrides.*", Type.STRING, "The query for a qualified table."),
-    Setting("snapshot.delay.ms", Type.LONG, "The wait before the first snapshot.", 0, minimum=0),
-    Setting("streaming.delay.ms", Type.LONG, "The wait after it.", 0, minimum=0),
-    Setting("incremental.snapshot.chunk.size", Type.INT, "The rows in a chunk.", 1024, minimum=1, maximum=1_000_000),
+    BASED_SNAPSHOT_DATA := Setting(
+        f"{_BASED}snapshot.data", Type.BOOLEAN, "With `configuration_based`: whether to read rows.", False
+    ),
+    BASED_START_STREAM := Setting(
+        f"{_BASED}start.stream", Type.BOOLEAN, "With `configuration_based`: whether to stream.", False
+    ),
+    BASED_SNAPSHOT_ON_DATA_ERROR := Setting(
+        f"{_BASED}snapshot.on.data.error", Type.BOOLEAN, "With `configuration_based`: as `when_needed`.", False
+    ),
+    SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    SNAPSHOT_SELECT_STATEMENT_OVERRIDES := Setting(
+        "snapshot.select.statement.overrides", Type.LIST, "The tables that have a query of their own.", ()
+    ),
+    SNAPSHOT_SELECT_STATEMENT_OVERRIDES_FAMILY := family(
+        "snapshot.select.statement.overrides.*", "The query for a qualified table."
+    ),
+    SNAPSHOT_DELAY_MS := Setting("snapshot.delay.ms", Type.LONG, "The wait before the first snapshot.", 0, minimum=0),
+    STREAMING_DELAY_MS := Setting("streaming.delay.ms", Type.LONG, "The wait after it.", 0, minimum=0),
+    INCREMENTAL_SNAPSHOT_CHUNK_SIZE := Setting(
+        "incremental.snapshot.chunk.size", Type.INT, "The rows in a chunk.", 1024, minimum=1, maximum=1_000_000
+    ),
     choice("snapshot.query.mode", "How rows are selected.", "select_all"),
     *ignored(f"{_BASED}snapshot.schema, {_BASED}snapshot.on.schema.error", "no schema history is kept"),
     *ignored("snapshot.fetch.size, query.fetch.size", "rows are streamed"),
@@ -200,32 +249,40 @@ SNAPSHOTS: Final = group(
 )
 SIGNALS: Final = group(
     "Signals and notifications",
-    Setting("signal.data.collection", Type.LIST, "The signal table, with its schema or database.", ()),
-    Setting(
+    SIGNAL_DATA_COLLECTION := Setting(
+        "signal.data.collection", Type.LIST, "The signal table, with its schema or database.", ()
+    ),
+    SIGNAL_ENABLED_CHANNELS := Setting(
         "signal.enabled.channels",
         Type.LIST,
         "Where signals come from. Only `source`, the signal table, and `kafka` deliver any.",
         ("source",),
         choices=("source", "kafka", "jmx", "in-process"),
     ),
-    Setting("signal.kafka.topic", Type.STRING, "The signal topic; by default `topic.prefix` and `-signal`."),
-    Setting("signal.kafka.bootstrap.servers", Type.STRING, "Its cluster; by default the worker's."),
-    Setting("signal.consumer.*", Type.PASSWORD, "Settings for its consumer."),
-    Setting(
+    SIGNAL_KAFKA_TOPIC := Setting(
+        "signal.kafka.topic", Type.STRING, "The signal topic; by default `topic.prefix` and `-signal`."
+    ),
+    SIGNAL_KAFKA_BOOTSTRAP_SERVERS := Setting(
+        "signal.kafka.bootstrap.servers", Type.STRING, "Its cluster; by default the worker's."
+    ),
+    SIGNAL_CONSUMER_FAMILY := family("signal.consumer.*", "Settings for its consumer.", secret=True),
+    NOTIFICATION_ENABLED_CHANNELS := Setting(
         "notification.enabled.channels",
         Type.LIST,
         "With `sink`, the progress of snapshots is written to a topic. It is always logged.",
         (),
         choices=("sink", "log", "jmx"),
     ),
-    Setting("notification.sink.topic.name", Type.STRING, "That topic."),
+    NOTIFICATION_SINK_TOPIC_NAME := Setting("notification.sink.topic.name", Type.STRING, "That topic."),
     *ignored("signal.kafka.groupId", "the position in the signal topic is one of the connector's offsets"),
     *ignored("signal.poll.interval.ms, signal.kafka.poll.timeout.ms, signal.emit.*", "signals are read continuously"),
 )
 TUNING: Final = group(
     "Tuning",
-    Setting("max.batch.size", Type.INT, "The most changes or rows in a batch.", 2048, minimum=1),
-    Setting("poll.interval.ms", Type.LONG, "The longest wait in a poll. A change ends it at once.", 500, minimum=1),
+    MAX_BATCH_SIZE := Setting("max.batch.size", Type.INT, "The most changes or rows in a batch.", 2048, minimum=1),
+    POLL_INTERVAL_MS := Setting(
+        "poll.interval.ms", Type.LONG, "The longest wait in a poll. A change ends it at once.", 500, minimum=1
+    ),
     *ignored(
         "max.queue.size, max.queue.size.in.bytes, queue.provider.type, poll.dispatch.interval.ms",
         "there is no queue",
@@ -244,42 +301,42 @@ TUNING: Final = group(
 COMMON: Final = (*TOPICS, *TABLES, *EVENTS, *SNAPSHOTS, *SIGNALS, *TUNING)
 
 
-def check_common(config: Values, *subjects: str) -> Iterator[ConfigError]:
-    """Yield the errors that involve several settings. ``subjects`` are those of the connector's own ``name_lists``."""
-    for subject in ("table", "column", *subjects):
-        if config[f"{subject}.include.list"] and config[f"{subject}.exclude.list"]:
-            yield config.error(f"{subject}.exclude.list", f"it cannot be combined with {subject}.include.list")
+def check_common(config: Values, *lists: NameLists) -> Iterator[ConfigError]:
+    """Yield the errors that involve several settings. ``lists`` are the connector's own."""
+    for included, excluded in (TABLE_LISTS, COLUMN_LISTS, *lists):
+        if config[included] and config[excluded]:
+            yield config.error(excluded, f"it cannot be combined with {included}")
     try:
         list(parse_masks(config))
     except ConfigError as error:
         yield error
-    for table in config["snapshot.select.statement.overrides"]:
-        if not config["snapshot.select.statement.overrides.*"].get(table):
+    for table in config[SNAPSHOT_SELECT_STATEMENT_OVERRIDES]:
+        if not config[SNAPSHOT_SELECT_STATEMENT_OVERRIDES_FAMILY].get(table):
             yield ConfigError(f"snapshot.select.statement.overrides.{table}", "this setting is missing")
-    if "sink" in config["notification.enabled.channels"] and not config["notification.sink.topic.name"]:
+    if "sink" in config[NOTIFICATION_ENABLED_CHANNELS] and not config[NOTIFICATION_SINK_TOPIC_NAME]:
         yield ConfigError("notification.sink.topic.name", "the sink channel needs this setting")
-    if config["snapshot.mode"] == "configuration_based" and not (
-        config[f"{_BASED}snapshot.data"] or config[f"{_BASED}start.stream"]
+    if config[SNAPSHOT_MODE] == "configuration_based" and not (
+        config[BASED_SNAPSHOT_DATA] or config[BASED_START_STREAM]
     ):
         yield ConfigError(f"{_BASED}start.stream", "the connector would neither read rows nor stream changes")
 
 
 def snapshot_mode(config: Values) -> SnapshotMode:
     """Return what ``snapshot.mode`` comes down to."""
-    match mode := config["snapshot.mode"]:
-        case "configuration_based" if not config[f"{_BASED}start.stream"]:
+    match mode := config[SNAPSHOT_MODE]:
+        case "configuration_based" if not config[BASED_START_STREAM]:
             return "initial_only"
-        case "configuration_based" if config[f"{_BASED}snapshot.data"]:
-            return "when_needed" if config[f"{_BASED}snapshot.on.data.error"] else "initial"
+        case "configuration_based" if config[BASED_SNAPSHOT_DATA]:
+            return "when_needed" if config[BASED_SNAPSHOT_ON_DATA_ERROR] else "initial"
         case "configuration_based" | "never" | "schema_only":
             return "no_data"
         case "exported":
             return "initial"
-    result: SnapshotMode = mode
-    return result
+        case _:
+            return mode
 
 
 def select_overrides(config: Values) -> dict[str, str]:
     """Return the snapshot queries by qualified table."""
-    queries = config["snapshot.select.statement.overrides.*"]
-    return {table.replace('"', ""): queries[table] for table in config["snapshot.select.statement.overrides"]}
+    queries = config[SNAPSHOT_SELECT_STATEMENT_OVERRIDES_FAMILY]
+    return {table.replace('"', ""): queries[table] for table in config[SNAPSHOT_SELECT_STATEMENT_OVERRIDES]}

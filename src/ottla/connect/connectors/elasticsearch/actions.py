@@ -17,17 +17,24 @@ from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
 from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, is_envelope, read_event
 from ottla.connect.connectors.changes.rebuilding.records import row_of, struct_for
 from ottla.connect.connectors.changes.rows import Change
-from ottla.connect.connectors.changes.unchanged import Placeholders
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER, Placeholders
+from ottla.connect.connectors.elasticsearch import settings
 from ottla.connect.connectors.elasticsearch.mappings import document_writer
 from ottla.connect.connectors.elasticsearch.semantic_fields import converted_fields
+from ottla.connect.connectors.elasticsearch.settings import (
+    IdStrategy,
+)
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.json_numbers import decode_json, encode_decimals
 
-IdStrategy = Literal["record.key", "topic.partition.offset", "none"]
 _ID_BYTES_MAX: Final = 512
 _NAME_BYTES_MAX: Final = 255
 _CACHED_MAX: Final = 1000
 _INVALID_NAME: Final = re.compile(r'^$|^[-_+]|^\.\.?$|[\\/*?"<>| ,#:]')
+_IGNORED_PARTS: Final = {
+    "key": (settings.KEY_IGNORE, settings.TOPIC_KEY_IGNORE),
+    "schema": (settings.SCHEMA_IGNORE, settings.TOPIC_SCHEMA_IGNORE),
+}
 
 
 class DataStreams(Struct, frozen=True, kw_only=True):
@@ -100,11 +107,13 @@ class Actions:
         self._config = config
         self._layout = layout
         self._case_conflicts = CaseConflicts(topics)
-        self._upserts = config["write.method"] == "upsert"
-        self._placeholders = Placeholders(config["unavailable.value.placeholder"])
-        self._deletes = config["behavior.on.null.values"] == "delete"
+        self._upserts = config[settings.WRITE_METHOD] == "upsert"
+        self._placeholders = Placeholders(config[PLACEHOLDER])
+        self._deletes = config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete"
         self._index = lru_cache(_CACHED_MAX)(self._index_of)
-        self._writer = lru_cache(_CACHED_MAX)(partial(document_writer, compact_maps=config["compact.map.entries"]))
+        self._writer = lru_cache(_CACHED_MAX)(
+            partial(document_writer, compact_maps=config[settings.COMPACT_MAP_ENTRIES])
+        )
 
     def of(self, record: SinkRecord, *, unwraps: bool = True) -> Action | None:
         """Return a record's action, or None if it changes no document. Raises ``ValueError``."""
@@ -177,7 +186,11 @@ class Actions:
         return self._layout.ids_without_key if self._ignores("key", topic) else self._layout.ids
 
     def _is_rebuildable(self, record: SinkRecord) -> bool:
-        if self._layout.is_external or self._config["external.version.header"] or self._ignores("schema", record.topic):
+        if (
+            self._layout.is_external
+            or self._config[settings.EXTERNAL_VERSION_HEADER]
+            or self._ignores("schema", record.topic)
+        ):
             return False
         has_key_schema = record.key_schema is not None and bool(record.key_schema.fields)
         return has_key_schema and (record.value is None or record.value_schema is not None)
@@ -200,7 +213,8 @@ class Actions:
         return tuple(self._placeholders.unchanged_fields(record.value, record.value_schema))
 
     def _ignores(self, part: Literal["key", "schema"], topic: str) -> bool:
-        return self._config[f"{part}.ignore"] or topic in self._config[f"topic.{part}.ignore"]
+        for_all, topics = _IGNORED_PARTS[part]
+        return self._config[for_all] or topic in self._config[topics]
 
     def _index_of(self, topic: str) -> str:
         name = self._layout.names.get(topic)
@@ -215,7 +229,7 @@ class Actions:
         return name
 
     def _version(self, record: SinkRecord) -> int:
-        name = self._config["external.version.header"]
+        name = self._config[settings.EXTERNAL_VERSION_HEADER]
         if not name:
             return record.offset
         value = next((header.value for header in reversed(record.headers) if header.name == name), None)

@@ -16,12 +16,15 @@ from ottla.connect.api import (
     TopicPartition,
     Values,
 )
+from ottla.connect.api.connector_settings import ERRORS_TOLERANCE
 from ottla.connect.connectors.changes.errors import TableError, describe_record
 from ottla.connect.connectors.changes.keyless import KeylessEvents
 from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input
 from ottla.connect.connectors.changes.rebuilding.records import change_of
 from ottla.connect.connectors.changes.rows import Change
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
+from ottla.connect.connectors.elasticsearch import settings
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
 from ottla.connect.connectors.elasticsearch.copies import Copies
@@ -48,21 +51,21 @@ class BulkTask(ResumableTask[Action]):
 
     def __init__(self, config: Values, context: SinkContext, layout: Layout, cluster: Cluster) -> None:
         super().__init__(context)
-        self.records_max = _REQUESTS_PER_PUT * config["batch.size"]
+        self.records_max = _REQUESTS_PER_PUT * config[settings.BATCH_SIZE]
         self._config = config
         self._cluster = cluster
         self._actions = Actions(config, layout, context.partition_counts)
-        new_indexes = partial(Indexes, cluster, layout, compact_maps=config["compact.map.entries"])
+        new_indexes = partial(Indexes, cluster, layout, compact_maps=config[settings.COMPACT_MAP_ENTRIES])
         self._indexes = new_indexes()
         self._tools = Tools(context=context, cluster=cluster, actions=self._actions, new_indexes=new_indexes)
-        placeholder = config["unavailable.value.placeholder"]
+        placeholder = config[PLACEHOLDER]
         self._held = HeldTables(
             self, Input(context=context, read=self._changes, placeholder=placeholder, backoff_seconds=RETRY_SECONDS)
         )
         self._copies = Copies(context, cluster, self._indexes, self._held)
-        skips_bad_records = config["drop.invalid.message"] or config["errors.tolerance"] == "all"
+        skips_bad_records = config[settings.DROP_INVALID_MESSAGE] or config[ERRORS_TOLERANCE] == "all"
         self._keyless = KeylessEvents(lambda topic: self._actions.ids(topic) == "record.key" and not skips_bad_records)
-        can_replay = config["behavior.on.version.conflict"] in ("ignore", "warn")
+        can_replay = config[settings.BEHAVIOR_ON_VERSION_CONFLICT] in ("ignore", "warn")
         self._incomplete = IncompleteDocuments(cluster, can_replay=can_replay)
         self._can_replay = can_replay
 
@@ -74,11 +77,11 @@ class BulkTask(ResumableTask[Action]):
         return offsets
 
     def missed(self, partition: TopicPartition, offsets: range) -> None:
-        if self._config["behavior.on.null.values"] == "delete" and self._can_replay:
+        if self._config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete" and self._can_replay:
             self._held.missed(partition, offsets)
 
     def plan(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
-        on_null = self._config["behavior.on.null.values"]
+        on_null = self._config[settings.BEHAVIOR_ON_NULL_VALUES]
         self._held.note_records(records)
         for record in self._keyless.others(records):
             if record.value is None and on_null != "delete":
@@ -90,7 +93,7 @@ class BulkTask(ResumableTask[Action]):
             try:
                 action = self._actions.of(record)
             except (ValueError, TypeError) as error:
-                self._reject(record, error, "warn" if self._config["drop.invalid.message"] else "fail")
+                self._reject(record, error, "warn" if self._config[settings.DROP_INVALID_MESSAGE] else "fail")
             else:
                 if action is not None:
                     yield action
@@ -115,9 +118,11 @@ class BulkTask(ResumableTask[Action]):
                 raise PermanentError(f"{error}; each restart would duplicate documents without an id") from error
             raise
         except UnavailableError as error:
-            if self.retries >= self._config["max.retries"]:
+            if self.retries >= self._config[settings.MAX_RETRIES]:
                 raise
-            backoff_ms = backoff_delay(self.retries, initial=self._config["retry.backoff.ms"], longest=_BACKOFF_MS_MAX)
+            backoff_ms = backoff_delay(
+                self.retries, initial=self._config[settings.RETRY_BACKOFF_MS], longest=_BACKOFF_MS_MAX
+            )
             raise RetriableError(str(error), backoff_ms=backoff_ms) from None
 
     def flush(self, offsets: Mapping[TopicPartition, int], *, closing: bool) -> Mapping[TopicPartition, int]:
@@ -159,7 +164,7 @@ class BulkTask(ResumableTask[Action]):
 
     def _valid_actions(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
         """Yield the actions of records that are read again. The others were reported the first time."""
-        deletes = self._config["behavior.on.null.values"] == "delete"
+        deletes = self._config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete"
         for record in records:
             with suppress(ValueError, TypeError, LookupError):
                 if (record.value is not None or deletes) and (action := self._actions.of(record)) is not None:
@@ -183,7 +188,7 @@ class BulkTask(ResumableTask[Action]):
         return admitted
 
     def _next_batch(self) -> list[Action]:
-        room = math.inf if self._config["bulk.size.bytes"] < 0 else self._config["bulk.size.bytes"]
+        room = math.inf if self._config[settings.BULK_SIZE_BYTES] < 0 else self._config[settings.BULK_SIZE_BYTES]
         batch: list[Action] = []
         documents: set[tuple[str, str | None]] = set()
         incomplete = 0
@@ -195,7 +200,7 @@ class BulkTask(ResumableTask[Action]):
                 incomplete += 1
             documents.add((action.index, action.id))
             room -= len(action.lines)
-            if batch and (room < 0 or len(batch) == self._config["batch.size"]):
+            if batch and (room < 0 or len(batch) == self._config[settings.BATCH_SIZE]):
                 break
             batch.append(action)
         return batch
@@ -226,12 +231,16 @@ class BulkTask(ResumableTask[Action]):
                 again.append(action)
             elif action.is_ordered and (action.index, action.id) in delayed:
                 again.append(action)  # The retry of an earlier action would overwrite it.
-            elif outcome == "conflict" and self._config["behavior.on.version.conflict"] == "ignore":
+            elif outcome == "conflict" and self._config[settings.BEHAVIOR_ON_VERSION_CONFLICT] == "ignore":
                 conflicts += 1
             elif outcome == "malformed" and self._holds_index(action):
                 self._hold(action, item)
             elif outcome != "written":
-                setting = "behavior.on.version.conflict" if outcome == "conflict" else "behavior.on.malformed.documents"
+                setting = (
+                    settings.BEHAVIOR_ON_VERSION_CONFLICT
+                    if outcome == "conflict"
+                    else settings.BEHAVIOR_ON_MALFORMED_DOCUMENTS
+                )
                 self._reject(action.record, ValueError(f"{action.index}: {item.error}"), self._config[setting])
         if conflicts:
             log.info("documents already have this or a later version", connector=self.context.name, count=conflicts)
@@ -244,7 +253,7 @@ class BulkTask(ResumableTask[Action]):
     def _holds_index(self, action: Action) -> bool:
         """Return True if a rejected document stops its index, instead of being skipped or failing the task."""
         is_fatal = (
-            self._config["behavior.on.malformed.documents"] == "fail" and self._config["errors.tolerance"] != "all"
+            self._config[settings.BEHAVIOR_ON_MALFORMED_DOCUMENTS] == "fail" and self._config[ERRORS_TOLERANCE] != "all"
         )
         return is_fatal and action.is_captured and action.id is not None and self._can_replay
 
@@ -266,7 +275,7 @@ class BulkTask(ResumableTask[Action]):
 
     def _reject(self, record: SinkRecord, error: Exception, behavior: str) -> None:
         """Skip a record or fail. A skipped record goes to the dead letter queue if there is one."""
-        if behavior in ("fail", "report") or self._config["errors.tolerance"] == "all":
+        if behavior in ("fail", "report") or self._config[ERRORS_TOLERANCE] == "all":
             self.report(record, error)
         else:
             self.context.dropped("rejected")

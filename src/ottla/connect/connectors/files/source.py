@@ -59,9 +59,9 @@ class FileSource(SourceTask):
     """Follows one file."""
 
     def __init__(self, config: Values, context: SourceContext) -> None:
-        self._name: str = config[FILE]
-        self._topic: str = config[TOPIC]
-        self._records_max: int = config[BATCH_SIZE]
+        self._name = config[FILE]
+        self._topic = config[TOPIC]
+        self._records_max = config[BATCH_SIZE]
         self._context = context
         context.directories.resolve(self._name)
         offset = context.offset({"filename": self._name}) or {"position": 0}

@@ -11,7 +11,7 @@ from pyiceberg.io.pyarrow import PyArrowFileIO
 
 from ottla.connect.api import Values
 from ottla.connect.config.allowed_directories import AllowedDirectories
-from ottla.connect.connectors.iceberg.catalog_settings import catalog_properties, catalog_type, database_url
+from ottla.connect.connectors.iceberg.catalog_settings import CATALOG, catalog_properties, catalog_type, database_url
 
 _CLASSES: Final = {
     "rest": ("rest", "RestCatalog"),
@@ -70,4 +70,4 @@ def open_catalog(config: Values, directories: AllowedDirectories) -> Catalog:
             if "auth" in properties:
                 self.properties["auth"] = properties["auth"]
 
-    return cast(Catalog, RestrictedCatalog(config["iceberg.catalog"], **properties))
+    return cast(Catalog, RestrictedCatalog(config[CATALOG], **properties))

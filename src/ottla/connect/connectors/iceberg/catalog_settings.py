@@ -10,14 +10,10 @@ from urllib.parse import parse_qsl, unquote, urlsplit
 
 from msgspec.structs import replace
 
-from ottla.connect.api import ConfigError, Driver, Setting, Type, Values
+from ottla.connect.api import ConfigError, Driver, Setting, Type, Values, family
 from ottla.settings.setting import group, ignored, rejected
 
 PREFIX: Final = "iceberg.catalog."
-TYPE: Final = f"{PREFIX}type"
-URI: Final = f"{PREFIX}uri"
-WAREHOUSE: Final = f"{PREFIX}warehouse"
-_CLASS: Final = f"{PREFIX}catalog-impl"
 _CLASSES: Final = {
     "org.apache.iceberg.rest.RESTCatalog": "rest",
     "org.apache.iceberg.jdbc.JdbcCatalog": "jdbc",
@@ -34,7 +30,7 @@ _DATABASES: Final = {
 }
 
 
-def _text(name: str, documentation: str, *aliases: str, secret: bool = False) -> Setting:
+def _text(name: str, documentation: str, *aliases: str, secret: bool = False) -> Setting[str | None]:
     return Setting(PREFIX + name, Type.PASSWORD if secret else Type.STRING, documentation, aliases=aliases)
 
 
@@ -45,8 +41,8 @@ def _prefixed(names: str) -> list[str]:
 _SAME_NAME: Final = (
     *group(
         "Catalog",
-        _text("uri", "The URL of a REST catalog, `thrift://HOST:PORT` for Hive, or a JDBC URL."),
-        _text("warehouse", "The location of new tables, or the name of a REST catalog's warehouse."),
+        URI := _text("uri", "The URL of a REST catalog, `thrift://HOST:PORT` for Hive, or a JDBC URL."),
+        WAREHOUSE := _text("warehouse", "The location of new tables, or the name of a REST catalog's warehouse."),
         _text("prefix", "REST: the prefix of the resource paths."),
         _text("credential", "REST: `CLIENT_ID:SECRET` for OAuth2.", secret=True),
         _text("token", "REST: a bearer token.", secret=True),
@@ -84,21 +80,41 @@ _RENAMED: Final = {
 CATALOG_SETTINGS: Final = (
     *group(
         "Catalog",
-        Setting("iceberg.catalog", Type.STRING, "The catalog's name, which a JDBC catalog stores.", default="iceberg"),
-        Setting(TYPE, Type.STRING, "The kind of catalog.", "hive", choices=(*_CLASSES.values(),), hint=_UNSUPPORTED),
-        Setting(_CLASS, Type.CLASS, "The kind of catalog, by its class.", choices=(*_CLASSES,), hint=_UNSUPPORTED),
-        _text("jdbc.user", "JDBC: the user."),
-        _text("jdbc.password", "JDBC: the password.", secret=True),
-        _text("header.*", "REST: headers for each request.", secret=True),
-        replace(_text("rest.auth.type", "REST: how to authenticate."), choices=("none", "basic", "oauth2", "sigv4")),
-        _text("rest.auth.basic.username", "REST: the user for `basic`."),
-        _text("rest.auth.basic.password", "REST: the password for `basic`.", secret=True),
-        Setting(f"{PREFIX}rest.sigv4-enabled", Type.BOOLEAN, "REST: sign requests for AWS.", default=False),
+        CATALOG := Setting(
+            "iceberg.catalog", Type.STRING, "The catalog's name, which a JDBC catalog stores.", default="iceberg"
+        ),
+        TYPE := Setting(
+            f"{PREFIX}type",
+            Type.STRING,
+            "The kind of catalog.",
+            "hive",
+            choices=(*_CLASSES.values(),),
+            hint=_UNSUPPORTED,
+        ),
+        _CLASS := Setting(
+            f"{PREFIX}catalog-impl",
+            Type.CLASS,
+            "The kind of catalog, by its class.",
+            choices=(*_CLASSES,),
+            hint=_UNSUPPORTED,
+        ),
+        JDBC_USER := _text("jdbc.user", "JDBC: the user."),
+        JDBC_PASSWORD := _text("jdbc.password", "JDBC: the password.", secret=True),
+        HEADER_FAMILY := family(f"{PREFIX}header.*", "REST: headers for each request.", secret=True),
+        replace(
+            REST_AUTH_TYPE := _text("rest.auth.type", "REST: how to authenticate."),
+            choices=("none", "basic", "oauth2", "sigv4"),
+        ),
+        _BASIC_USER := _text("rest.auth.basic.username", "REST: the user for `basic`."),
+        _BASIC_PASSWORD := _text("rest.auth.basic.password", "REST: the password for `basic`.", secret=True),
+        REST_SIGV4_ENABLED := Setting(
+            f"{PREFIX}rest.sigv4-enabled", Type.BOOLEAN, "REST: sign requests for AWS.", default=False
+        ),
     ),
     *_SAME_NAME,
     *group(
         "Storage",
-        Setting(
+        S3_PATH_STYLE_ACCESS := Setting(
             f"{PREFIX}s3.path-style-access",
             Type.BOOLEAN,
             "Name the bucket in the path, not in the host. That is the default with `s3.endpoint`.",
@@ -131,64 +147,65 @@ CATALOG_SETTINGS: Final = (
 
 def catalog_type(config: Values) -> str:
     """Return ``rest``, ``jdbc``, ``glue`` or ``hive``."""
-    return _CLASSES.get(config[_CLASS]) or str(config[TYPE])
+    return _CLASSES.get(config[_CLASS] or "") or config[TYPE]
 
 
 def catalog_errors(config: Values) -> Iterator[ConfigError]:
     """Yield the errors that involve several settings or a driver."""
-    if any(error.key in (TYPE, _CLASS) for error in config.errors):
+    if any(error.key in (TYPE.name, _CLASS.name) for error in config.errors):
         return
     kind = catalog_type(config)
     if TYPE in config and config[TYPE] != kind:
-        yield ConfigError(_CLASS, f"it contradicts {TYPE}")
+        yield ConfigError(_CLASS.name, f"it contradicts {TYPE}")
     if kind in _DRIVERS:
-        yield from _DRIVERS[kind].errors(TYPE)
+        yield from _DRIVERS[kind].errors(TYPE.name)
     if _uses_sigv4(config):
         yield from _BOTO.errors(f"{PREFIX}rest.sigv4-enabled")
-    if kind != "glue" and not config[URI]:
-        yield ConfigError(URI, f"a {kind} catalog needs this setting")
+    uri = config[URI] or ""
+    if kind != "glue" and not uri:
+        yield ConfigError(URI.name, f"a {kind} catalog needs this setting")
     elif kind == "jdbc":
         if not config[WAREHOUSE]:
-            yield ConfigError(WAREHOUSE, "a jdbc catalog needs this setting")
+            yield ConfigError(WAREHOUSE.name, "a jdbc catalog needs this setting")
         try:
             database_url(config)
         except ValueError as error:
-            yield ConfigError(URI, str(error))
+            yield ConfigError(URI.name, str(error))
         else:
-            if database := _DATABASES.get(config[URI].split(":")[1]):
-                yield from database[1].errors(URI)
+            if database := _DATABASES.get(uri.split(":")[1]):
+                yield from database[1].errors(URI.name)
 
 
 def catalog_files(config: Values) -> Iterator[tuple[str, str]]:
     """Yield the local paths in the settings. A catalog can name others, which are checked when they are opened."""
     uri, warehouse = config[URI] or "", config[WAREHOUSE] or ""
     if uri.startswith("jdbc:sqlite:"):
-        yield URI, uri.removeprefix("jdbc:sqlite:")
+        yield URI.name, uri.removeprefix("jdbc:sqlite:")
     if warehouse.startswith("file:") or (warehouse and ":" not in warehouse and catalog_type(config) != "rest"):
-        yield WAREHOUSE, os.path.join(warehouse.removeprefix("file://").removeprefix("file:"), "NAMESPACE")
+        yield WAREHOUSE.name, os.path.join(warehouse.removeprefix("file://").removeprefix("file:"), "NAMESPACE")
 
 
 def catalog_properties(config: Values) -> dict[str, Any]:
     """Return the properties for pyiceberg."""
     settings = {setting.name.removeprefix(PREFIX): setting for setting in _SAME_NAME} | _RENAMED
-    properties = {name: config[setting.name] for name, setting in settings.items() if config[setting.name]}
-    properties |= {f"header.{name}": value for name, value in config[f"{PREFIX}header.*"].items()}
+    properties = {name: config[setting] for name, setting in settings.items() if config[setting]}
+    properties |= {f"header.{name}": value for name, value in config[HEADER_FAMILY].items()}
     if "s3.endpoint" in properties and "client.region" not in properties:
         # Otherwise pyiceberg asks AWS for the region of a bucket that is not there.
         properties.setdefault("s3.region", os.environ.get("AWS_REGION", "us-east-1"))
-    if config[f"{PREFIX}s3.path-style-access"] is False:
+    if config[S3_PATH_STYLE_ACCESS] is False:
         properties["s3.force-virtual-addressing"] = "true"
     if _uses_sigv4(config):
         properties["rest.sigv4-enabled"] = "true"
-    if config[f"{PREFIX}rest.auth.type"] == "basic":
-        login = {name: config[f"{PREFIX}rest.auth.basic.{name}"] or "" for name in ("username", "password")}
+    if config[REST_AUTH_TYPE] == "basic":
+        login = {"username": config[_BASIC_USER] or "", "password": config[_BASIC_PASSWORD] or ""}
         properties["auth"] = {"type": "basic", "basic": login}
     return properties
 
 
 def database_url(config: Values) -> dict[str, Any]:
     """Return the parts of SQLAlchemy's URL for a JDBC catalog. Raises ``ValueError``."""
-    uri: str = config[URI]
+    uri = config[URI] or ""
     if uri.startswith("jdbc:sqlite:"):
         path = uri.removeprefix("jdbc:sqlite:")
         if not path or path.startswith(("file:", ":")) or "?" in path:
@@ -203,8 +220,8 @@ def database_url(config: Values) -> dict[str, Any]:
         raise ValueError(f"the parameter {min(unknown)} is not supported")
     return {
         "drivername": _DATABASES[url.scheme][0],
-        "username": config[f"{PREFIX}jdbc.user"] or user,
-        "password": config[f"{PREFIX}jdbc.password"] or password,
+        "username": config[JDBC_USER] or user,
+        "password": config[JDBC_PASSWORD] or password,
         "host": url.hostname,
         "port": url.port,
         "database": unquote(url.path[1:]),
@@ -213,4 +230,4 @@ def database_url(config: Values) -> dict[str, Any]:
 
 
 def _uses_sigv4(config: Values) -> bool:
-    return bool(config[f"{PREFIX}rest.sigv4-enabled"]) or config[f"{PREFIX}rest.auth.type"] == "sigv4"
+    return config[REST_SIGV4_ENABLED] or config[REST_AUTH_TYPE] == "sigv4"

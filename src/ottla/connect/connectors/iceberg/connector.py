@@ -16,7 +16,9 @@ from ottla.connect.api import (
     Values,
 )
 from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector_settings import TRANSFORM_ALIASES
 from ottla.connect.config.allowed_directories import AllowedDirectories
+from ottla.connect.connectors.iceberg import settings
 from ottla.connect.connectors.iceberg.catalog_settings import URI, catalog_errors, catalog_files
 from ottla.connect.connectors.iceberg.settings import SETTINGS, replaces_rows, table_errors
 from ottla.connect.connectors.local_paths import unwritable
@@ -46,7 +48,7 @@ class IcebergSinkConnector(SinkConnector):
 
     def preflight(self, config: Values, context: TaskContext) -> Iterator[Finding]:
         """Ask the catalog for its namespaces."""
-        if (file := dict(catalog_files(config)).get(URI)) is not None:  # Opening it would create it.
+        if (file := dict(catalog_files(config)).get(URI.name)) is not None:  # Opening it would create it.
             path = context.directories.resolve(file)
             yield from unwritable(next(place for place in (path, *path.parents) if place.exists()))
             return
@@ -66,13 +68,15 @@ class IcebergSinkConnector(SinkConnector):
 
     def is_plain_copy(self, config: Values, text: Mapping[str, str]) -> bool:
         """Implements ``CopySink``."""
-        kinds = [text.get(f"transforms.{alias}.type", "").strip().rpartition(".")[2] for alias in config["transforms"]]
+        kinds = [
+            text.get(f"transforms.{alias}.type", "").strip().rpartition(".")[2] for alias in config[TRANSFORM_ALIASES]
+        ]
         return (
             kinds == ["DebeziumTransform"]
-            and config["iceberg.tables.dynamic-enabled"]
-            and config["iceberg.tables.route-field"] == "_cdc.target"
-            and config["iceberg.tables.cdc-field"] == "_cdc.op"
-            and config["iceberg.tables.default-commit-branch"] == "main"
+            and config[settings.DYNAMIC]
+            and config[settings.ROUTE_FIELD] == "_cdc.target"
+            and config[settings.CDC_FIELD] == "_cdc.op"
+            and config[settings.DEFAULT_COMMIT_BRANCH] == "main"
         )
 
     def copies_keyless(self, config: Values) -> bool:
@@ -81,7 +85,7 @@ class IcebergSinkConnector(SinkConnector):
     def copied_table(
         self, config: Values, text: Mapping[str, str], topic: str, source: Mapping[str, str]
     ) -> CopiedTable:
-        (alias,) = config["transforms"]
+        (alias,) = config[TRANSFORM_ALIASES]
         pattern = text.get(f"transforms.{alias}.cdc.target.pattern", "").strip() or "{db}.{table}"
         name = pattern.replace("{db}", source.get("schema", source["db"])).replace("{table}", source["table"]).lower()
         return CopiedTable(name=name, parts=name.split("."))

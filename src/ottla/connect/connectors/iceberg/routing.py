@@ -10,7 +10,7 @@ from msgspec import Struct
 from ottla.connect.api import DataType, SinkRecord, Values
 from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
 from ottla.connect.connectors.changes.events import read_event
-from ottla.connect.connectors.changes.unchanged import Placeholders
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER, Placeholders
 from ottla.connect.connectors.iceberg.settings import (
     CDC_FIELD,
     DYNAMIC,
@@ -77,7 +77,7 @@ class Router:
         }
         self._replaces_rows = replaces_rows(config)
         self._deletes_are_tombstones = unwraps_deletes_to_tombstones(config)
-        self._placeholders = Placeholders(config["unavailable.value.placeholder"])
+        self._placeholders = Placeholders(config[PLACEHOLDER])
         self._captured_tables: dict[tuple[str, str], set[str]] = {}
         """Those that DebeziumTransform has named, by topic and by the name of the key's schema."""
         self._defaults = lru_cache(maxsize=256)(self._compile_defaults)
@@ -167,9 +167,9 @@ class Router:
 
     def _tables_of(self, record: SinkRecord, value: dict[str, Any], *, is_captured: bool) -> list[str]:
         """Return the names of a record's tables. There are none if its route field is null or matches no pattern."""
-        if not self._config[ROUTE_FIELD]:
+        if not (route_field := self._config[ROUTE_FIELD]):
             return self._tables
-        route = _text_at(value, self._config[ROUTE_FIELD])
+        route = _text_at(value, route_field)
         if route is None:
             return []
         if not self._config[DYNAMIC]:

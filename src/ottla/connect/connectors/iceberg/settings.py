@@ -7,20 +7,13 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.connect.api import ConfigError, Definition, Setting, Type, Values
+from ottla.connect.api.connector_settings import TRANSFORM_ALIASES, TRANSFORMS_FAMILY
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.iceberg.catalog_settings import CATALOG_SETTINGS
 from ottla.formats.java.regex import compile_pattern
-from ottla.settings.setting import group, ignored
+from ottla.settings.setting import family, group, ignored
 from ottla.settings.values import parse_list
 
-TABLES: Final = "iceberg.tables"
-DYNAMIC: Final = f"{TABLES}.dynamic-enabled"
-ROUTE_FIELD: Final = f"{TABLES}.route-field"
-CDC_FIELD: Final = f"{TABLES}.cdc-field"
-UPSERT: Final = f"{TABLES}.upsert-mode-enabled"
-EVOLVE: Final = f"{TABLES}.evolve-schema-enabled"
-INTERVAL: Final = "iceberg.control.commit.interval-ms"
-_REPLACE_NULL: Final = f"{TABLES}.replace-null-with-default"
 _PER_TABLE: Final = "iceberg.table."
 _TABLE_NAME: Final = re.compile(r"[\w-]{1,255}(\.[\w-]{1,255}){1,8}")
 _TERM: Final = re.compile(r"(year|month|day|hour)s?\(([^(),]+)\)|(bucket|truncate)\(([^(),]+),([^(),]+)\)|[^(),]+")
@@ -80,54 +73,59 @@ def partition_terms(text: str) -> tuple[PartitionTerm, ...]:
     return tuple(terms)
 
 
-def _flag(name: str, documentation: str, *aliases: str, default: bool = False) -> Setting:
+def _flag(name: str, documentation: str, *aliases: str, default: bool = False) -> Setting[bool]:
     return Setting(name, Type.BOOLEAN, documentation, default=default, aliases=aliases)
 
 
 SETTINGS: Final = Definition(
     *group(
         "Tables",
-        Setting(
-            TABLES,
+        TABLES := Setting(
+            "iceberg.tables",
             Type.LIST,
             "The tables to write, as `NAMESPACE.TABLE`.",
             default=(),
             validator=lambda names: list(map(check_table_name, names)),
             importance="HIGH",
         ),
-        Setting(
-            ROUTE_FIELD,
+        ROUTE_FIELD := Setting(
+            f"{TABLES}.route-field",
             Type.STRING,
             "The field that selects a record's tables, with dots for a nested one.",
             aliases=(f"{TABLES}.routeField",),
         ),
-        _flag(DYNAMIC, "The route field has the name of the table.", f"{TABLES}.dynamic.enabled"),
-        Setting(
+        DYNAMIC := _flag(
+            f"{TABLES}.dynamic-enabled", "The route field has the name of the table.", f"{TABLES}.dynamic.enabled"
+        ),
+        TABLE_FAMILY := family(
             f"{_PER_TABLE}*",
-            Type.STRING,
             "For one table: `NAME.route-regex`, which the route field must match, and `NAME.commit-branch`, "
             "`NAME.id-columns` and `NAME.partition-by`, which replace the defaults.",
         ),
-        Setting(f"{TABLES}.default-commit-branch", Type.STRING, "The branch to commit to.", default="main"),
-        Setting(
+        DEFAULT_COMMIT_BRANCH := Setting(
+            f"{TABLES}.default-commit-branch", Type.STRING, "The branch to commit to.", default="main"
+        ),
+        DEFAULT_ID_COLUMNS := Setting(
             f"{TABLES}.default-id-columns",
             Type.STRING,
             "The columns that identify a row. Otherwise the table's identifier fields, or the fields of the key.",
             default="",
         ),
-        _flag(
-            UPSERT, "A record replaces the row with its ID, and a tombstone deletes it.", f"{TABLES}.upsertModeEnabled"
+        UPSERT := _flag(
+            f"{TABLES}.upsert-mode-enabled",
+            "A record replaces the row with its ID, and a tombstone deletes it.",
+            f"{TABLES}.upsertModeEnabled",
         ),
-        Setting(
-            CDC_FIELD,
+        CDC_FIELD := Setting(
+            f"{TABLES}.cdc-field",
             Type.STRING,
             "The field with the operation: `D` deletes the row with the record's ID, and any other replaces it.",
             aliases=(f"{TABLES}.cdcField",),
         ),
         PLACEHOLDER,
-        Setting(f"{TABLES}.write-props.*", Type.STRING, "Table properties to override while writing."),
-        Setting(
-            INTERVAL,
+        WRITE_PROPS_FAMILY := family(f"{TABLES}.write-props.*", "Table properties to override while writing."),
+        INTERVAL := Setting(
+            "iceberg.control.commit.interval-ms",
             Type.INT,
             "How long a task gathers records before it commits them.",
             default=300_000,
@@ -138,25 +136,29 @@ SETTINGS: Final = Definition(
     ),
     *group(
         "Schemas",
-        _flag(f"{TABLES}.auto-create-enabled", "Create missing tables and namespaces.", f"{TABLES}.autoCreateEnabled"),
-        Setting(f"{TABLES}.auto-create-props.*", Type.STRING, "The properties of new tables."),
-        Setting(
+        AUTO_CREATE_ENABLED := _flag(
+            f"{TABLES}.auto-create-enabled", "Create missing tables and namespaces.", f"{TABLES}.autoCreateEnabled"
+        ),
+        AUTO_CREATE_PROPS_FAMILY := family(f"{TABLES}.auto-create-props.*", "The properties of new tables."),
+        DEFAULT_PARTITION_BY := Setting(
             f"{TABLES}.default-partition-by",
             Type.STRING,
             "The partition spec of new tables, such as `region, day(ts), bucket(id, 16)`.",
             default="",
             validator=partition_terms,
         ),
-        _flag(
-            EVOLVE,
+        EVOLVE := _flag(
+            f"{TABLES}.evolve-schema-enabled",
             "Add columns, widen them and make them optional. Otherwise a field without a column is left out, or in a "
             "change event is an error.",
             f"{TABLES}.evolveSchemaEnabled",
         ),
-        _flag(f"{TABLES}.schema-force-optional", "Create all columns as optional, except for ID columns."),
-        _flag(f"{TABLES}.schema-case-insensitive", "Match fields to columns in any case."),
-        _flag(
-            _REPLACE_NULL,
+        SCHEMA_FORCE_OPTIONAL := _flag(
+            f"{TABLES}.schema-force-optional", "Create all columns as optional, except for ID columns."
+        ),
+        SCHEMA_CASE_INSENSITIVE := _flag(f"{TABLES}.schema-case-insensitive", "Match fields to columns in any case."),
+        _REPLACE_NULL := _flag(
+            f"{TABLES}.replace-null-with-default",
             "Write a field's default instead of null. In change events and upserts, only if it is set explicitly.",
             default=True,
         ),
@@ -173,22 +175,22 @@ SETTINGS: Final = Definition(
 def table_options(config: Values, table: str) -> TableOptions:
     """Return the options of a table, from a valid configuration."""
 
-    def setting(suffix: str) -> str:
-        given = _table_setting(config, table, suffix)
-        return str(config[f"{TABLES}.default-{suffix}"] if given is None else given).strip()
+    def setting(default: Setting[str]) -> str:
+        given = _table_setting(config, table, default.name.removeprefix(f"{TABLES}.default-"))
+        return (config[default] if given is None else given).strip()
 
     return TableOptions(
-        branch=setting("commit-branch") or "main",
-        id_columns=tuple(parse_list(setting("id-columns"))),
-        partition_by=partition_terms(setting("partition-by")),
-        auto_create=config[f"{TABLES}.auto-create-enabled"],
-        create_properties=config[f"{TABLES}.auto-create-props.*"],
-        write_properties=config[f"{TABLES}.write-props.*"],
+        branch=setting(DEFAULT_COMMIT_BRANCH) or "main",
+        id_columns=tuple(parse_list(setting(DEFAULT_ID_COLUMNS))),
+        partition_by=partition_terms(setting(DEFAULT_PARTITION_BY)),
+        auto_create=config[AUTO_CREATE_ENABLED],
+        create_properties=config[AUTO_CREATE_PROPS_FAMILY],
+        write_properties=config[WRITE_PROPS_FAMILY],
         evolve=config[EVOLVE],
-        force_optional=config[f"{TABLES}.schema-force-optional"],
-        case_insensitive=config[f"{TABLES}.schema-case-insensitive"],
+        force_optional=config[SCHEMA_FORCE_OPTIONAL],
+        case_insensitive=config[SCHEMA_CASE_INSENSITIVE],
         replaces_rows=replaces_rows(config),
-        instructions=frozenset(config[name].partition(".")[0] for name in (ROUTE_FIELD, CDC_FIELD) if config[name]),
+        instructions=frozenset(path.partition(".")[0] for path in (config[ROUTE_FIELD], config[CDC_FIELD]) if path),
     )
 
 
@@ -199,14 +201,14 @@ def replaces_rows(config: Values) -> bool:
 
 def replaces_nulls(config: Values, *, is_captured: bool) -> bool:
     """Return True if a field's default is written instead of null. In the row of a table, that null is SQL's NULL."""
-    return bool(config[_REPLACE_NULL]) and (_REPLACE_NULL in config or not (is_captured or replaces_rows(config)))
+    return config[_REPLACE_NULL] and (_REPLACE_NULL in config or not (is_captured or replaces_rows(config)))
 
 
 def unwraps_deletes_to_tombstones(config: Values) -> bool:
     """Return True if an unwrap transform leaves no other notice of a delete than a tombstone."""
-    for alias in config["transforms"]:
+    for alias in config[TRANSFORM_ALIASES]:
         prefix = f"{alias}."
-        settings = config["transforms.*"].items()
+        settings = config[TRANSFORMS_FAMILY].items()
         given = {name.removeprefix(prefix): value for name, value in settings if name.startswith(prefix)}
         if str(given.get("type")).strip().endswith(("ExtractNewRecordState", "UnwrapFromEnvelope")):
             mode = given.get("delete.tombstone.handling.mode") or given.get("delete.handling.mode") or ""
@@ -222,27 +224,27 @@ def route_regex(config: Values, table: str) -> str | None:
 def table_errors(config: Values) -> Iterator[ConfigError]:
     """Yield the errors in the choice of tables and in the families of settings."""
     if bool(config[TABLES]) == config[DYNAMIC]:
-        yield ConfigError(TABLES, f"set exactly one of {TABLES} and {DYNAMIC}")
+        yield ConfigError(TABLES.name, f"set exactly one of {TABLES} and {DYNAMIC}")
     if config[DYNAMIC] and not config[ROUTE_FIELD]:
-        yield ConfigError(ROUTE_FIELD, f"{DYNAMIC} needs this setting")
+        yield ConfigError(ROUTE_FIELD.name, f"{DYNAMIC} needs this setting")
     for table in config[TABLES]:
         if config[ROUTE_FIELD] and route_regex(config, table) is None:
             yield config.error(ROUTE_FIELD, f"{table} would get no records: set {_PER_TABLE}{table}.route-regex")
     families = {
-        _PER_TABLE: _check_table_setting,
-        f"{TABLES}.auto-create-props.": _check_property,
-        f"{TABLES}.write-props.": _check_property,
+        TABLE_FAMILY: _check_table_setting,
+        AUTO_CREATE_PROPS_FAMILY: _check_property,
+        WRITE_PROPS_FAMILY: _check_property,
     }
-    for prefix, check in families.items():
-        for name, value in config[f"{prefix}*"].items():
+    for setting, check in families.items():
+        for name, value in config[setting].items():
             try:
                 check(config, name, value)
             except ValueError as error:
-                yield ConfigError(prefix + name, str(error))
+                yield ConfigError(f"{setting.prefix}{name}", str(error))
 
 
 def _table_setting(config: Values, table: str, suffix: str) -> str | None:
-    given: Mapping[str, str] = config[f"{_PER_TABLE}*"]
+    given: Mapping[str, str] = config[TABLE_FAMILY]
     return given.get(f"{table}.{suffix}", given.get(f"{table}.{_OLD_SUFFIXES.get(suffix)}"))
 
 

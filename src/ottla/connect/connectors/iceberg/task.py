@@ -19,10 +19,12 @@ from pyiceberg.exceptions import NoSuchNamespaceError, NoSuchTableError
 from ottla.client import TopicMetadata
 from ottla.client.sync import Admin
 from ottla.connect.api import BadRecordError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
+from ottla.connect.api.connector_settings import ERRORS_TOLERANCE
 from ottla.connect.connectors.changes.errors import TableError, describe_record
 from ottla.connect.connectors.changes.notices import Notices
 from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.iceberg import ownership
 from ottla.connect.connectors.iceberg.catalog import open_catalog
 from ottla.connect.connectors.iceberg.destination import (
@@ -74,7 +76,7 @@ class IcebergSinkTask(SinkTask):
         self._router = Router(config, context.partition_counts)
         self._catalog = open_catalog(config, context.directories)
         reader = RowReader(self._router, context.partition_counts)
-        placeholder = config["unavailable.value.placeholder"]
+        placeholder = config[PLACEHOLDER]
         self._held = HeldTables(
             self, Input(context=context, read=reader.read, placeholder=placeholder, backoff_seconds=RETRY_SECONDS)
         )
@@ -251,7 +253,7 @@ class IcebergSinkTask(SinkTask):
                 raise
             self._keyless[table] = _Blockage(str(error), math.inf, dropped={partition: record.offset})
         except UnfitRecordError as error:
-            if not change.is_captured or self._config["errors.tolerance"] == "all":
+            if not change.is_captured or self._config[ERRORS_TOLERANCE] == "all":
                 raise
             problem = f"{describe_record(record)} cannot be written: {error}"
             if is_rebuildable(change, table_options(self._config, table)):

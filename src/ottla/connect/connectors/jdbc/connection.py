@@ -3,28 +3,31 @@
 from collections.abc import Iterator
 from typing import Final
 
-from ottla.connect.api import ConfigError, Definition, Driver, Remote, Setting, Type, Values
+from msgspec.structs import replace
+
+from ottla.connect.api import ConfigError, Definition, Driver, Remote, Setting, Type, Values, family
 from ottla.connect.connectors.databases.address import Address, UnknownParameterError, parse_url
 from ottla.connect.connectors.own_credentials import own_credential_error
 from ottla.formats.java.datetimes.zones import zone_of
 from ottla.settings.setting import Support, ignored
 
-URL: Final = "connection.url"
 _DRIVERS: Final = {"postgres": Driver("psycopg", "ottla[postgres]"), "mysql": Driver("pymysql", "ottla[mysql]")}
 _RESTARTS: Final = "a connector that cannot connect restarts automatically"
 
 CONNECTION: Final = (
-    Setting(
-        URL,
+    URL := Setting(
+        "connection.url",
         Type.STRING,
         "`jdbc:postgresql://HOST:PORT/DATABASE`, `jdbc:mysql://HOST:PORT/DATABASE`, `jdbc:mariadb://...` or "
         "`jdbc:sqlite:FILE`.",
         required=True,
         importance="HIGH",
     ),
-    Setting("connection.user", Type.STRING, "The database user.", aliases=("connection.username",), importance="HIGH"),
-    Setting("connection.password", Type.PASSWORD, "The user's password.", importance="HIGH"),
-    Setting("connection.*", Type.STRING, "Further parameters of the URL.", importance="LOW"),
+    CONNECTION_USER := Setting(
+        "connection.user", Type.STRING, "The database user.", aliases=("connection.username",), importance="HIGH"
+    ),
+    CONNECTION_PASSWORD := Setting("connection.password", Type.PASSWORD, "The user's password.", importance="HIGH"),
+    CONNECTION_FAMILY := replace(family("connection.*", "Further parameters of the URL."), importance="LOW"),
     Setting("connection.attempts", Type.LONG, _RESTARTS, minimum=1, support=Support.IGNORED),
     Setting("connection.backoff.ms", Type.LONG, _RESTARTS, minimum=0, support=Support.IGNORED),
     Setting(
@@ -51,7 +54,7 @@ CONNECTION: Final = (
 )
 
 
-def time_zone(name: str, *aliases: str) -> Setting:
+def time_zone(name: str, *aliases: str) -> Setting[str]:
     """Return the setting for the time zone of timestamp columns."""
     documentation = "The time zone of timestamp columns that have none."
     return Setting(name, Type.STRING, documentation, "UTC", validator=zone_of, aliases=aliases)
@@ -60,17 +63,16 @@ def time_zone(name: str, *aliases: str) -> Setting:
 def address_of(config: Values) -> Address:
     """Return the configured address. Raises ``ConfigError``."""
     try:
-        address = parse_url(config[URL], config["connection.*"])
+        address = parse_url(config[URL], config[CONNECTION_FAMILY])
     except ValueError as error:
-        if isinstance(error, UnknownParameterError) and error.name in config["connection.*"]:
+        if isinstance(error, UnknownParameterError) and error.name in config[CONNECTION_FAMILY]:
             # It may be a misspelled setting, for which the definition has a suggestion.
             named = Definition(*(setting for setting in CONNECTION if setting.prefix is None))
             raise named.validate({f"connection.{error.name}": ""}).errors[0] from None
-        raise ConfigError(URL, str(error)) from None
+        raise ConfigError(URL.name, str(error)) from None
     if address.dialect != "sqlite":
-        address.options.update(
-            {name: value for name in ("user", "password") if (value := config[f"connection.{name}"])}
-        )
+        login = {"user": config[CONNECTION_USER], "password": config[CONNECTION_PASSWORD]}
+        address.options.update({name: value for name, value in login.items() if value})
     return address
 
 
@@ -83,13 +85,13 @@ def connection_errors(config: Values) -> list[ConfigError]:
     except ConfigError as error:
         return [error]
     config.warnings += [f"{URL}: {warning}" for warning in address.warnings]
-    return _DRIVERS[address.dialect].errors(URL) if address.dialect in _DRIVERS else []
+    return _DRIVERS[address.dialect].errors(URL.name) if address.dialect in _DRIVERS else []
 
 
 def connection_files(config: Values) -> list[tuple[str, str]]:
     """Return the local files that a connection opens, for ``Connector.files``."""
     try:
-        return [(URL, path) for path in address_of(config).files.values()] if config[URL] else []
+        return [(URL.name, path) for path in address_of(config).files.values()] if config[URL] else []
     except ConfigError:
         return []
 
@@ -98,11 +100,11 @@ def connection_needs(config: Values) -> Iterator[Remote | ConfigError]:
     """Yield what a connection needs, for ``Connector.confine``. Raises ``ConfigError``."""
     address = address_of(config)
     if address.dialect == "sqlite":
-        yield ConfigError(URL, "SQLite is for administrators: its statements can open any of the worker's files")
+        yield ConfigError(URL.name, "SQLite is for administrators: its statements can open any of the worker's files")
         return
     hosts, ports = (address.options[name].split(",") for name in ("host", "port"))
     for host, port in zip(hosts, ports, strict=True):
-        yield Remote(URL, host, int(port))
+        yield Remote(URL.name, host, int(port))
     for name in ("user", "password"):
         if not address.options.get(name):
             yield own_credential_error(f"connection.{name}")

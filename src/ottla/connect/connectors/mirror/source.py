@@ -8,7 +8,7 @@ from ottla.client import AuthorizationError, ConsumerRecord, RecordMetadata, Top
 from ottla.client._internal import skipped_offsets, unwrapped
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.connect.api import DataType, Header, PermanentError, SourceContext, SourceRecord, SourceTask, Values
-from ottla.connect.api.connector_settings import TASKS_MAX_SETTING
+from ottla.connect.api.connector_settings import MAX_TASKS
 from ottla.connect.api.context import WaitKind
 from ottla.connect.connectors.mirror import settings
 from ottla.connect.connectors.mirror.flow import Flow, MirrorConnector, Timer
@@ -32,8 +32,7 @@ class MirrorSourceConnector(MirrorConnector):
     """Apache Kafka's MirrorSourceConnector."""
 
     def task_count(self, config: Values) -> int:
-        count: int = config[TASKS_MAX_SETTING]
-        return count
+        return config[MAX_TASKS]
 
     def open(self, config: Values, context: SourceContext) -> "MirrorSource":
         with ExitStack() as clients:

@@ -23,6 +23,7 @@ from ottla.connect.connectors.mysql.options import Options
 from ottla.connect.connectors.mysql.position import Coordinates, ReadEnd
 from ottla.connect.connectors.mysql.schema_changes import SchemaChanges
 from ottla.connect.connectors.mysql.server import SYSTEM_DATABASES, Server, SetupError
+from ottla.connect.connectors.mysql.settings import DATABASE_LISTS
 from ottla.connect.connectors.mysql.unlogged.suspects import SuspectTables
 from ottla.connect.connectors.mysql.unlogged.xa import PreparedTransactions
 
@@ -39,7 +40,7 @@ class Capture:
         self.charsets = Charsets(connection)
         self.names = names = Names.parse(config, has_schemas=False)
         self.events = Events(config, context, names, connector)
-        self.filter = TableFilter.parse(config, "database")
+        self.filter = TableFilter.parse(config, DATABASE_LISTS)
         self.queue = SnapshotQueue(context, names.prefix, copies_keyless=self.events.options.copies_keyless)
         self.history = History(context, names.prefix, self.server)
         self.suspects = SuspectTables(self.queue)

@@ -16,9 +16,10 @@ from ottla.connect.api import (
 )
 from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.debezium.options import is_keyed_change
-from ottla.connect.connectors.debezium.settings import check_common
+from ottla.connect.connectors.debezium.settings import DATABASE_HOSTNAME, DATABASE_PORT, check_common
+from ottla.connect.connectors.mysql import settings
 from ottla.connect.connectors.mysql.options import ConnectionOptions
-from ottla.connect.connectors.mysql.settings import FILES, SETTINGS
+from ottla.connect.connectors.mysql.settings import DATABASE_LISTS, FILES, SETTINGS
 
 if TYPE_CHECKING:
     from ottla.connect.connectors.debezium.table_reader import TableReader
@@ -32,15 +33,15 @@ class MySqlConnector(SourceConnector):
 
     def check(self, config: Values) -> Iterator[ConfigError]:
         yield from Driver("pymysql", "ottla[mysql]").errors()
-        yield from check_common(config, "database")
-        if config["gtid.source.includes"] and config["gtid.source.excludes"]:
-            yield config.error("gtid.source.excludes", "it cannot be combined with gtid.source.includes")
+        yield from check_common(config, DATABASE_LISTS)
+        if config[settings.GTID_SOURCE_INCLUDES] and config[settings.GTID_SOURCE_EXCLUDES]:
+            yield config.error(settings.GTID_SOURCE_EXCLUDES, "it cannot be combined with gtid.source.includes")
 
     def confine(self, config: Values) -> list[Remote]:
-        return [Remote("database.hostname", config["database.hostname"], config["database.port"])]
+        return [Remote("database.hostname", config[DATABASE_HOSTNAME], config[DATABASE_PORT])]
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        return [(name, config[name]) for name in FILES if config[name]]
+        return [(setting.name, path) for setting in FILES if (path := config[setting])]
 
     def task_count(self, config: Values) -> int:
         del config

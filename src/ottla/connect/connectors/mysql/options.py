@@ -1,13 +1,28 @@
 """The settings that this package reads, parsed once."""
 
 import re
-from typing import Final, Literal, Self
+from typing import Final, Self
 
 from msgspec import Struct
 
 from ottla.connect.api import Values
 from ottla.connect.connectors.debezium.filters import Patterns
-from ottla.connect.connectors.debezium.settings import SnapshotMode, select_overrides, snapshot_mode
+from ottla.connect.connectors.debezium.settings import (
+    BINARY_HANDLING_MODE,
+    DATABASE_HOSTNAME,
+    DATABASE_INITIAL_STATEMENTS,
+    DATABASE_PORT,
+    DECIMAL_HANDLING_MODE,
+    INCREMENTAL_SNAPSHOT_CHUNK_SIZE,
+    MAX_BATCH_SIZE,
+    SIGNAL_DATA_COLLECTION,
+    SNAPSHOT_MODE,
+    TIME_PRECISION_MODE,
+    SnapshotMode,
+    select_overrides,
+    snapshot_mode,
+)
+from ottla.connect.connectors.mysql import settings
 from ottla.connect.connectors.mysql.settings import RECOVERY_MODES
 
 _MARIADB_SSL_MODES: Final = {"disable": "disabled", "trust": "required", "verify_full": "verify_identity"}
@@ -29,17 +44,17 @@ class ConnectionOptions(Struct, frozen=True, kw_only=True):
 
     @classmethod
     def parse(cls, config: Values) -> Self:
-        statements = re.findall(r"(?:[^;]|;;)+", config["database.initial.statements"] or "")
+        statements = re.findall(r"(?:[^;]|;;)+", config[DATABASE_INITIAL_STATEMENTS] or "")
         return cls(
-            host=config["database.hostname"],
-            port=config["database.port"],
-            user=config["database.user"],
-            password=config["database.password"] or "",
+            host=config[DATABASE_HOSTNAME],
+            port=config[DATABASE_PORT],
+            user=config[settings.DATABASE_USER],
+            password=config[settings.DATABASE_PASSWORD] or "",
             ssl_mode=_ssl_mode(config),
-            truststore=config["database.ssl.truststore"],
-            keystore=config["database.ssl.keystore"],
+            truststore=config[settings.DATABASE_SSL_TRUSTSTORE],
+            keystore=config[settings.DATABASE_SSL_KEYSTORE],
             initial_statements=tuple(statement.replace(";;", ";") for statement in statements if statement.strip()),
-            timeout_seconds=config["connect.timeout.ms"] / 1000,
+            timeout_seconds=config[settings.CONNECT_TIMEOUT_MS] / 1000,
         )
 
     def __repr__(self) -> str:
@@ -76,7 +91,7 @@ class Options(Struct, frozen=True, kw_only=True):
     snapshot_mode: SnapshotMode
     starts_at_oldest_binlog: bool
     needs_offset: bool
-    locking: Literal["minimal", "extended", "none"]
+    locking: settings.Locking
     lock_timeout_seconds: float
     chunk_size: int
     select_overrides: dict[str, str]
@@ -85,7 +100,7 @@ class Options(Struct, frozen=True, kw_only=True):
     emits_schema_changes: bool
     includes_comments: bool
     tracks_all_tables: bool
-    on_unknown_columns: Literal["fail", "warn", "skip"]
+    on_unknown_columns: settings.UnknownColumnsMode
 
     time_mode: str
     decimal_mode: str
@@ -96,45 +111,47 @@ class Options(Struct, frozen=True, kw_only=True):
 
     @classmethod
     def parse(cls, config: Values) -> Self:
-        needs_offset = config["snapshot.mode"] in RECOVERY_MODES
-        locking = config["snapshot.locking.mode"]
-        boolean_columns = (config["boolean.selector"] or ".*") if config["converters"] else None
-        sources = SourceFilter(Patterns(config["gtid.source.includes"]), Patterns(config["gtid.source.excludes"]))
+        needs_offset = config[SNAPSHOT_MODE] in RECOVERY_MODES
+        locking = config[settings.SNAPSHOT_LOCKING_MODE]
+        boolean_columns = (config[settings.BOOLEAN_SELECTOR] or ".*") if config[settings.CONVERTERS] else None
+        sources = SourceFilter(
+            Patterns(config[settings.GTID_SOURCE_INCLUDES]), Patterns(config[settings.GTID_SOURCE_EXCLUDES])
+        )
         return cls(
             connection=ConnectionOptions.parse(config),
-            batch_size=config["max.batch.size"],
-            server_id=config["database.server.id"],
-            silence_seconds_max=config["connect.keep.alive.interval.ms"] / 1000,
+            batch_size=config[MAX_BATCH_SIZE],
+            server_id=config[settings.DATABASE_SERVER_ID],
+            silence_seconds_max=config[settings.CONNECT_KEEP_ALIVE_INTERVAL_MS] / 1000,
             gtid_sources=sources,
-            drops_other_sources=config["gtid.source.filter.dml.events"],
-            ignores_gtids=config["gtid.ignore.on.recovery"],
-            includes_query=config["include.query"],
-            backfills_cascades=config["foreign.key.cascade.handling.mode"] == "backfill",
+            drops_other_sources=config[settings.GTID_SOURCE_FILTER_DML_EVENTS],
+            ignores_gtids=config[settings.GTID_IGNORE_ON_RECOVERY],
+            includes_query=config[settings.INCLUDE_QUERY],
+            backfills_cascades=config[settings.FOREIGN_KEY_CASCADE_HANDLING_MODE] == "backfill",
             snapshot_mode="no_data" if needs_offset else snapshot_mode(config),
-            starts_at_oldest_binlog=config["snapshot.mode"] == "never",
+            starts_at_oldest_binlog=config[SNAPSHOT_MODE] == "never",
             needs_offset=needs_offset,
-            locking="minimal" if locking.startswith("minimal") else locking,
-            lock_timeout_seconds=config["snapshot.lock.timeout.ms"] / 1000,
-            chunk_size=config["incremental.snapshot.chunk.size"],
+            locking=locking if locking in ("extended", "none") else "minimal",
+            lock_timeout_seconds=config[settings.SNAPSHOT_LOCK_TIMEOUT_MS] / 1000,
+            chunk_size=config[INCREMENTAL_SNAPSHOT_CHUNK_SIZE],
             select_overrides=select_overrides(config),
-            signal_tables=frozenset(name.replace("`", "") for name in config["signal.data.collection"]),
-            emits_schema_changes=config["include.schema.changes"],
-            includes_comments=config["include.schema.comments"],
-            tracks_all_tables=not config["schema.history.internal.store.only.captured.tables.ddl"],
-            on_unknown_columns=config["inconsistent.schema.handling.mode"],
-            time_mode=config["time.precision.mode"],
-            decimal_mode=config["decimal.handling.mode"],
-            binary_mode=config["binary.handling.mode"],
-            has_precise_unsigned=config["bigint.unsigned.handling.mode"] == "precise",
+            signal_tables=frozenset(name.replace("`", "") for name in config[SIGNAL_DATA_COLLECTION]),
+            emits_schema_changes=config[settings.INCLUDE_SCHEMA_CHANGES],
+            includes_comments=config[settings.INCLUDE_SCHEMA_COMMENTS],
+            tracks_all_tables=not config[settings.SCHEMA_HISTORY_INTERNAL_STORE_ONLY_CAPTURED_TABLES_DDL],
+            on_unknown_columns=config[settings.INCONSISTENT_SCHEMA_HANDLING_MODE],
+            time_mode=config[TIME_PRECISION_MODE],
+            decimal_mode=config[DECIMAL_HANDLING_MODE],
+            binary_mode=config[BINARY_HANDLING_MODE],
+            has_precise_unsigned=config[settings.BIGINT_UNSIGNED_HANDLING_MODE] == "precise",
             boolean_columns=Patterns(boolean_columns),
-            checks_boolean_length=config["boolean.length.checker"],
+            checks_boolean_length=config[settings.BOOLEAN_LENGTH_CHECKER],
         )
 
 
 def _ssl_mode(config: Values) -> str:
-    mode: str = config["database.ssl.mode"].replace("-", "_")
+    mode: str = config[settings.DATABASE_SSL_MODE].replace("-", "_")
     if mode != "preferred":
         return _MARIADB_SSL_MODES.get(mode, mode)
-    if not config["database.useSSL"]:
+    if not config[settings.DATABASE_USE_SSL]:
         return "disabled"
-    return "required" if config["database.ssl.truststore"] or config["database.ssl.keystore"] else mode
+    return "required" if config[settings.DATABASE_SSL_TRUSTSTORE] or config[settings.DATABASE_SSL_KEYSTORE] else mode

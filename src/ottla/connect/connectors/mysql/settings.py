@@ -1,15 +1,22 @@
 """The settings of Debezium's MySQL and MariaDB connectors."""
 
-from typing import Final
+from typing import Final, Literal
 
 from msgspec.structs import replace
 
 from ottla.connect.api import Definition, Setting, Type
-from ottla.connect.connectors.debezium.filters import Patterns
-from ottla.connect.connectors.debezium.settings import COMMON, choice, name_lists
+from ottla.connect.connectors.debezium.filters import Patterns, name_lists
+from ottla.connect.connectors.debezium.settings import (
+    COMMON,
+    DATABASE_HOSTNAME,
+    DATABASE_INITIAL_STATEMENTS,
+    DATABASE_PORT,
+    choice,
+)
 from ottla.settings.setting import group, ignored, rejected
 
-FILES: Final = ("database.ssl.truststore", "database.ssl.keystore")
+Locking = Literal["minimal", "extended", "none"]
+UnknownColumnsMode = Literal["fail", "warn", "skip"]
 RECOVERY_MODES: Final = ("recovery", "schema_only_recovery")
 _BOOLEAN_CONVERTERS: Final = tuple(
     f"io.debezium.connector.{package}.converters.TinyIntOneToBooleanConverter" for package in ("binlog", "mysql")
@@ -17,37 +24,43 @@ _BOOLEAN_CONVERTERS: Final = tuple(
 
 _CONNECTION: Final = group(
     "Connection",
-    Setting("database.hostname", Type.STRING, "The server's address.", required=True, importance="HIGH"),
-    Setting("database.port", Type.INT, "Its port.", 3306, minimum=1, maximum=65535),
-    Setting(
+    DATABASE_HOSTNAME,
+    replace(DATABASE_PORT, default=3306),
+    DATABASE_USER := Setting(
         "database.user",
         Type.STRING,
         "An account with SELECT, RELOAD, REPLICATION SLAVE and REPLICATION CLIENT.",
         required=True,
         importance="HIGH",
     ),
-    Setting("database.password", Type.PASSWORD, "Its password.", importance="HIGH"),
-    Setting(
+    DATABASE_PASSWORD := Setting("database.password", Type.PASSWORD, "Its password.", importance="HIGH"),
+    DATABASE_SERVER_ID := Setting(
         "database.server.id",
         Type.LONG,
         "The connector's ID as a replica, unique on the server. By default, or if it is taken, it is random.",
         minimum=1,
         maximum=0xFFFF_FFFF,
     ),
-    choice(
+    DATABASE_SSL_MODE := choice(
         "database.ssl.mode",
         "As in MySQL's client, or in MariaDB's JDBC driver.",
         *("preferred", "disabled", "required", "verify_ca", "verify_identity"),
         *("disable", "trust", "verify-ca", "verify-full"),
     ),
-    Setting(
+    DATABASE_USE_SSL := Setting(
         "database.useSSL", Type.BOOLEAN, "False turns `preferred` into `disabled`.", True, aliases=("driver.useSSL",)
     ),
-    Setting("database.ssl.truststore", Type.STRING, "A PEM file with the certificate authorities."),
-    Setting("database.ssl.keystore", Type.STRING, "A PEM file with the client's certificate and its unencrypted key."),
-    Setting("database.initial.statements", Type.STRING, "Run on each new connection; `;;` is a semicolon."),
-    Setting("connect.timeout.ms", Type.INT, "The longest wait for a connection.", 30_000, minimum=1),
-    Setting(
+    DATABASE_SSL_TRUSTSTORE := Setting(
+        "database.ssl.truststore", Type.STRING, "A PEM file with the certificate authorities."
+    ),
+    DATABASE_SSL_KEYSTORE := Setting(
+        "database.ssl.keystore", Type.STRING, "A PEM file with the client's certificate and its unencrypted key."
+    ),
+    DATABASE_INITIAL_STATEMENTS,
+    CONNECT_TIMEOUT_MS := Setting(
+        "connect.timeout.ms", Type.INT, "The longest wait for a connection.", 30_000, minimum=1
+    ),
+    CONNECT_KEEP_ALIVE_INTERVAL_MS := Setting(
         "connect.keep.alive.interval.ms",
         Type.LONG,
         "The task reconnects if the server, which sends a heartbeat every second, is silent for this long.",
@@ -77,30 +90,41 @@ _CONNECTION: Final = group(
         "a failed task restarts with backoff",
     ),
 )
+FILES: Final = (DATABASE_SSL_TRUSTSTORE, DATABASE_SSL_KEYSTORE)
 _BINLOG: Final = group(
     "Binlog",
-    *name_lists("database", "databases"),
-    Setting(
+    *(DATABASE_LISTS := name_lists("database", "databases")),
+    SNAPSHOT_LOCKING_MODE := Setting[Locking | Literal["minimal_percona", "minimal_percona_no_table_locks"]](
         "snapshot.locking.mode",
         Type.STRING,
         "Writes are blocked while MySQL starts the snapshot (`minimal`), until its end (`extended`), or not at all.",
         "minimal",
         choices=("minimal", "extended", "none", "minimal_percona", "minimal_percona_no_table_locks"),
     ),
-    Setting(
+    SNAPSHOT_LOCK_TIMEOUT_MS := Setting(
         "snapshot.lock.timeout.ms", Type.LONG, "How long to try for that lock, a second at a time.", 10_000, minimum=0
     ),
-    choice(
+    FOREIGN_KEY_CASCADE_HANDLING_MODE := choice(
         "foreign.key.cascade.handling.mode",
         "Before MySQL 9.6 the binlog lacks the rows that a foreign key deletes or updates. `backfill` reads a table "
         "again after a change that may have cascaded to it; with `ignore` its topic may differ from it.",
         *("backfill", "ignore"),
     ),
-    Setting("include.query", Type.BOOLEAN, "Whether `source.query` has the statement, if the server logs it.", False),
-    Setting("gtid.source.includes", Type.STRING, "Regular expressions for the GTID sources.", validator=Patterns),
-    Setting("gtid.source.excludes", Type.STRING, "The same for those to leave out.", validator=Patterns),
-    Setting("gtid.source.filter.dml.events", Type.BOOLEAN, "Whether the rows of other sources are dropped.", True),
-    Setting("gtid.ignore.on.recovery", Type.BOOLEAN, "Whether to resume by file and position only.", False),
+    INCLUDE_QUERY := Setting(
+        "include.query", Type.BOOLEAN, "Whether `source.query` has the statement, if the server logs it.", False
+    ),
+    GTID_SOURCE_INCLUDES := Setting(
+        "gtid.source.includes", Type.STRING, "Regular expressions for the GTID sources.", validator=Patterns
+    ),
+    GTID_SOURCE_EXCLUDES := Setting(
+        "gtid.source.excludes", Type.STRING, "The same for those to leave out.", validator=Patterns
+    ),
+    GTID_SOURCE_FILTER_DML_EVENTS := Setting(
+        "gtid.source.filter.dml.events", Type.BOOLEAN, "Whether the rows of other sources are dropped.", True
+    ),
+    GTID_IGNORE_ON_RECOVERY := Setting(
+        "gtid.ignore.on.recovery", Type.BOOLEAN, "Whether to resume by file and position only.", False
+    ),
     Setting("binlog.buffer.size", Type.INT, "Transactions are not buffered.", 0, minimum=0, maximum=0),
     *ignored("event.deserialization.failure.handling.mode", "an event that may hold changes is never skipped"),
     *ignored("gtid.new.channel.position", "a new source is read from its beginning"),
@@ -109,19 +133,25 @@ _BINLOG: Final = group(
 )
 _HISTORY: Final = group(
     "Schema history",
-    Setting("include.schema.changes", Type.BOOLEAN, "Whether DDL is written to the topic `topic.prefix`.", True),
-    Setting("include.schema.comments", Type.BOOLEAN, "Whether schemas have the comments of columns.", False),
-    Setting(
+    INCLUDE_SCHEMA_CHANGES := Setting(
+        "include.schema.changes", Type.BOOLEAN, "Whether DDL is written to the topic `topic.prefix`.", True
+    ),
+    INCLUDE_SCHEMA_COMMENTS := Setting(
+        "include.schema.comments", Type.BOOLEAN, "Whether schemas have the comments of columns.", False
+    ),
+    SCHEMA_HISTORY_INTERNAL_STORE_ONLY_CAPTURED_TABLES_DDL := Setting(
         "schema.history.internal.store.only.captured.tables.ddl",
         Type.BOOLEAN,
         "Whether to leave out the other tables of the captured databases, also from schema change events.",
         False,
         aliases=tuple(f"database.history.store.only.{word}.tables.ddl" for word in ("captured", "monitored")),
     ),
-    choice(
+    INCONSISTENT_SCHEMA_HANDLING_MODE := Setting[UnknownColumnsMode](
         "inconsistent.schema.handling.mode",
+        Type.STRING,
         "For rows whose columns cannot be established: stop, or skip them with or without a warning.",
-        *("fail", "warn", "skip"),
+        "fail",
+        choices=("fail", "warn", "skip"),
     ),
     *ignored(
         "schema.history.internal, schema.history.internal.*, database.history, database.history.*",
@@ -131,16 +161,20 @@ _HISTORY: Final = group(
 )
 _TYPES: Final = group(
     "MySQL's types",
-    choice(
+    BIGINT_UNSIGNED_HANDLING_MODE := choice(
         "bigint.unsigned.handling.mode", "`long` wraps around above 2^63; `precise` is a decimal.", "long", "precise"
     ),
-    Setting("converters", Type.LIST, "With `boolean`, `TINYINT(1)` is a boolean.", (), choices=("boolean",)),
+    CONVERTERS := Setting(
+        "converters", Type.LIST, "With `boolean`, `TINYINT(1)` is a boolean.", (), choices=("boolean",)
+    ),
     *ignored("include.unknown.datatypes", "a column of an unknown type is never left out"),
     Setting("boolean.type", Type.CLASS, "That converter.", _BOOLEAN_CONVERTERS[0], choices=_BOOLEAN_CONVERTERS),
-    Setting(
+    BOOLEAN_SELECTOR := Setting(
         "boolean.selector", Type.STRING, "Regular expressions for its columns; by default all.", validator=Patterns
     ),
-    Setting("boolean.length.checker", Type.BOOLEAN, "False applies it to `TINYINT` of any length.", True),
+    BOOLEAN_LENGTH_CHECKER := Setting(
+        "boolean.length.checker", Type.BOOLEAN, "False applies it to `TINYINT` of any length.", True
+    ),
     *ignored("enable.time.adjuster", "years are captured as they are stored"),
     *rejected("post.processors", "the binlog has complete rows, and other post processors are Java classes"),
 )

@@ -141,7 +141,7 @@ def _is_virtual_host(config: Values) -> bool:
 
 def _s3_endpoint(config: Values) -> str:
     """Return an empty text for the default of ``obstore``."""
-    endpoint: str = config[STORE_URL]
+    endpoint = config[STORE_URL]
     if config[S3_WAN_MODE]:
         endpoint = endpoint or "https://s3-accelerate.amazonaws.com"
     if _is_virtual_host(config):

@@ -9,6 +9,7 @@ import msgspec
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Default, Values, array_of, map_of
+from ottla.connect.connectors.debezium import settings
 from ottla.connect.connectors.debezium.tables import Column
 from ottla.connect.connectors.debezium.temporal_types import date_type, time_type, timestamp_type
 from ottla.connect.connectors.debezium.value_types import (
@@ -103,11 +104,11 @@ class ColumnTypes:
 
     def __init__(self, config: Values, options: Options, money_digits: int, *, is_sql_ascii: bool = False) -> None:
         self._is_sql_ascii = is_sql_ascii
-        self._decimals: str = config["decimal.handling.mode"]
-        self._times: str = config["time.precision.mode"]
-        binary = binary_type(config["binary.handling.mode"])
+        self._decimals = config[settings.DECIMAL_HANDLING_MODE]
+        self._times = config[settings.TIME_PRECISION_MODE]
+        binary = binary_type(config[settings.BINARY_HANDLING_MODE])
         unknown = text_type() if options.unknown_mode == "string" else binary.after(str.encode)
-        self._unknown = unknown if config["include.unknown.datatypes"] else None
+        self._unknown = unknown if config[settings.INCLUDE_UNKNOWN_DATATYPES] else None
         self._has_literal_numerics = options.numeric_mode == "literal" and self._decimals == "precise"
         self._has_literal_arrays = options.array_mode == "literal"
         scale = options.money_scale

@@ -16,9 +16,19 @@ from ottla.connect.api import (
 )
 from ottla.connect.connectors.databases.address import Address as DatabaseAddress
 from ottla.connect.connectors.debezium.options import is_keyed_change
-from ottla.connect.connectors.debezium.settings import check_common
+from ottla.connect.connectors.debezium.settings import DATABASE_HOSTNAME, DATABASE_PORT, check_common
 from ottla.connect.connectors.own_credentials import own_credential_error
-from ottla.connect.connectors.postgres.settings import FILES, SETTINGS, Address, reselected_columns
+from ottla.connect.connectors.postgres.settings import (
+    DATABASE_PASSWORD,
+    DATABASE_USER,
+    FILES,
+    MESSAGE_PREFIX_LISTS,
+    PUBLICATION_NAME,
+    SCHEMA_LISTS,
+    SETTINGS,
+    Address,
+    reselected_columns,
+)
 
 if TYPE_CHECKING:
     from ottla.connect.connectors.debezium.table_reader import TableReader
@@ -31,20 +41,20 @@ class PostgresConnector(SourceConnector):
 
     def check(self, config: Values) -> Iterator[ConfigError]:
         yield from Driver("psycopg", "ottla[postgres]").errors()
-        yield from check_common(config, "schema", "message.prefix")
+        yield from check_common(config, SCHEMA_LISTS, MESSAGE_PREFIX_LISTS)
         try:
             reselected_columns(config)
         except ConfigError as error:
             yield error
 
     def confine(self, config: Values) -> Iterator[Remote | ConfigError]:
-        yield Remote("database.hostname", config["database.hostname"], config["database.port"])
-        for name in ("database.user", "database.password"):
-            if not config[name]:
-                yield own_credential_error(name)
+        yield Remote("database.hostname", config[DATABASE_HOSTNAME], config[DATABASE_PORT])
+        for setting in (DATABASE_USER, DATABASE_PASSWORD):
+            if not config[setting]:
+                yield own_credential_error(setting.name)
 
     def files(self, config: Values) -> list[tuple[str, str]]:
-        return [(name, config[name]) for name in FILES if config[name]]
+        return [(setting.name, path) for setting in FILES if (path := config[setting])]
 
     def task_count(self, config: Values) -> int:
         del config
@@ -72,7 +82,7 @@ class PostgresConnector(SourceConnector):
         return DatabaseAddress("postgres", {name: str(value) for name, value in given.items() if value})
 
     def publication(self, config: Values) -> str | None:
-        return str(config["publication.name"])
+        return config[PUBLICATION_NAME]
 
     def preflight(self, config: Values, context: SourceContext) -> Iterator[Finding]:
         from ottla.connect.connectors.postgres.replication import preflight  # noqa: PLC0415 - it imports the driver

@@ -11,13 +11,13 @@ from ottla.connect.api import SourceContext, Values
 from ottla.connect.connectors.debezium.events import FORMAT_VERSION, Events, source_schema
 from ottla.connect.connectors.debezium.filters import TableFilter, TableId
 from ottla.connect.connectors.debezium.names import Names
-from ottla.connect.connectors.debezium.settings import snapshot_mode
+from ottla.connect.connectors.debezium.settings import SIGNAL_DATA_COLLECTION, snapshot_mode
 from ottla.connect.connectors.debezium.tables import Column, Row, TableSchema, TableSchemas
 from ottla.connect.connectors.debezium.value_types import INT64, STRING, optional
 from ottla.connect.connectors.postgres.catalog import Attribute, Catalog, PublishedColumns
 from ottla.connect.connectors.postgres.column_types import ColumnTypes
 from ottla.connect.connectors.postgres.connection import Connection
-from ottla.connect.connectors.postgres.settings import DEFAULT_PUBLICATION, Options
+from ottla.connect.connectors.postgres.settings import DEFAULT_PUBLICATION, SCHEMA_LISTS, Options
 
 SOURCE: Final = source_schema(
     "postgresql",
@@ -38,8 +38,8 @@ class Database:
         self.options = Options.parse(config)
         self.names = Names.parse(config, has_schemas=True)
         self.events = Events(config, context, self.names, "postgresql", database=self.options.database)
-        self.filter = TableFilter.parse(config, "schema")
-        self.signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
+        self.filter = TableFilter.parse(config, SCHEMA_LISTS)
+        self.signal_tables = {name.replace('"', "") for name in config[SIGNAL_DATA_COLLECTION]}
         self.publication_names: tuple[str, ...] = (self.options.publication or DEFAULT_PUBLICATION,)
         """The publications that are streamed. The task sets them before it plans snapshots."""
         self.topic_key: Callable[[TableId], Sequence[str]] = lambda _: ()

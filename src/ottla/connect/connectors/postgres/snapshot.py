@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import Chunk, UnreadableTableError
+from ottla.connect.connectors.debezium.settings import INCREMENTAL_SNAPSHOT_CHUNK_SIZE
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import ConversionError, Row, TableSchema
 from ottla.connect.connectors.postgres.catalog import Table
@@ -117,7 +118,7 @@ class Snapshots:
         self._overrides = database.events.options.snapshot_queries
         self._batch_size = database.events.options.batch_size
         self._writers: dict[TableId, set[str]] = {}
-        self._chunk_size: int = database.config["incremental.snapshot.chunk.size"]
+        self._chunk_size: int = database.config[INCREMENTAL_SNAPSHOT_CHUNK_SIZE]
 
     def read_blocking(self, lsn: int, read_lsn: int) -> Iterator[bool]:
         """Serve the blocking requests, within the current transaction. Yield after each batch.

@@ -9,6 +9,7 @@ from ottla.connect.api import PermanentError
 from ottla.connect.connectors.debezium.events import now_ms
 from ottla.connect.connectors.debezium.filters import NameFilter, TableId
 from ottla.connect.connectors.debezium.incremental import IncrementalSnapshot
+from ottla.connect.connectors.debezium.settings import BINARY_HANDLING_MODE, SIGNAL_ENABLED_CHANNELS
 from ottla.connect.connectors.debezium.signals import Signals
 from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
 from ottla.connect.connectors.debezium.tables import TRANSACTION_BLOCK, ConversionError, Row
@@ -18,6 +19,7 @@ from ottla.connect.connectors.postgres.database import SOURCE, Database, visibil
 from ottla.connect.connectors.postgres.pgoutput import FIRST_TUPLE, KIND, parse_tuple, unpack_change, unpack_lsn
 from ottla.connect.connectors.postgres.position import Position, format_lsn
 from ottla.connect.connectors.postgres.relations import StreamedTable, Tuple
+from ottla.connect.connectors.postgres.settings import MESSAGE_PREFIX_LISTS
 from ottla.connect.connectors.postgres.slot import Slot
 from ottla.connect.connectors.postgres.tracking.topics import Topics
 
@@ -54,9 +56,9 @@ class Stream:
         self._topics = topics
         config = database.config
         self._batch_size = database.events.options.batch_size
-        self._reads_signals = "source" in config["signal.enabled.channels"]
-        self._prefixes = NameFilter.parse(config, "message.prefix")
-        self._binary = binary_type(config["binary.handling.mode"])
+        self._reads_signals = "source" in config[SIGNAL_ENABLED_CHANNELS]
+        self._prefixes = NameFilter.parse(config, MESSAGE_PREFIX_LISTS)
+        self._binary = binary_type(config[BINARY_HANDLING_MODE])
         content = named_struct(f"{_PACKAGE}Message", prefix=optional(STRING), content=optional(self._binary.schema))
         fields = {"op": STRING, "ts_ms": optional(INT64), "source": SOURCE, "transaction": TRANSACTION_BLOCK}
         self._message_schema = named_struct(f"{_PACKAGE}MessageValue", 1, None, **fields, message=content)

@@ -21,7 +21,7 @@ from ottla.connect.api import (
     Values,
 )
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.settings import snapshot_mode
+from ottla.connect.connectors.debezium.settings import KEYLESS_TABLE_HANDLING_MODE, TOPIC_PREFIX, snapshot_mode
 from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue, has_completed_snapshot
 from ottla.connect.connectors.debezium.task import WAIT_SECONDS, CaptureLoop
 from ottla.connect.connectors.postgres.connection import literal
@@ -52,8 +52,8 @@ class PostgresTask(SourceTask):
         self._config = config
         self._context = context
         self._mode = snapshot_mode(config)
-        copies_keyless = config["keyless.table.handling.mode"] == "copy"
-        self._queue = SnapshotQueue(context, config["topic.prefix"], copies_keyless=copies_keyless)
+        copies_keyless = config[KEYLESS_TABLE_HANDLING_MODE] == "copy"
+        self._queue = SnapshotQueue(context, config[TOPIC_PREFIX], copies_keyless=copies_keyless)
         self._database = database = Database(config, context)
         self._options = database.options
         self._plan = SnapshotPlan(database, self._queue, self._has_streamed)

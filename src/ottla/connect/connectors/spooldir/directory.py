@@ -48,7 +48,7 @@ class SpoolDirectory:
         self._config = config
         self._context = context
         self._pattern = Regex(config[settings.INPUT_FILE_PATTERN])
-        self._marker: str = config[settings.PROCESSING_FILE_EXTENSION]
+        self._marker = config[settings.PROCESSING_FILE_EXTENSION]
 
     def ready_files(self) -> list[Listed]:
         """Return the files that are old enough, in the order in which to read them."""

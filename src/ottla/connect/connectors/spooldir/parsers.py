@@ -141,7 +141,7 @@ class CsvParser(Parser):
     def __init__(self, name: str, config: Values) -> None:
         self._name = name
         self._config = config
-        self._has_header: bool = config[settings.CSV_FIRST_ROW_AS_HEADER]
+        self._has_header = config[settings.CSV_FIRST_ROW_AS_HEADER]
         schema = parse_schema(config[settings.VALUE_SCHEMA])
         self._fields = () if schema is None else tuple(field.name for field in schema.fields)
         quote = _character(config[settings.CSV_QUOTE_CHAR])

@@ -10,6 +10,7 @@ from ottla.client import KafkaError
 from ottla.connect.api import DataType
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.settings import TOPIC_PREFIX
 from ottla.connect.connectors.debezium.table_reader import TableReader
 from ottla.connect.copies.tables import captured_tables
 from ottla.connect.tasks.error_policy import ErrorPolicy
@@ -42,7 +43,7 @@ class CopyPipeline:
     def wait_for_source(self, tables: Collection[TableId]) -> dict[TableId, str]:
         """Wait until the topics have all changes so far. Return why those of some tables do not."""
         position = self._reader.position()
-        server = {"server": self._source.values["topic.prefix"]}
+        server = {"server": self._source.values[TOPIC_PREFIX]}
         pending: dict[TableId, str] = {}
 
         def obstacle(state: ConnectorState) -> str | None:

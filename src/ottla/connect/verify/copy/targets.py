@@ -5,21 +5,39 @@ from contextlib import closing, contextmanager
 from functools import partial
 from typing import Final
 
+from ottla.connect.api import Setting
+from ottla.connect.api.connector_settings import TRANSFORM_ALIASES
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.databases.drivers import connect
 from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.debezium.filters import NameFilter, TableId
-from ottla.connect.connectors.debezium.settings import snapshot_mode
+from ottla.connect.connectors.debezium.filters import (
+    COLUMN_LISTS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    NameFilter,
+    TableId,
+)
+from ottla.connect.connectors.debezium.masking import MASKS
+from ottla.connect.connectors.debezium.settings import (
+    BINARY_HANDLING_MODE,
+    DATABASE_INITIAL_STATEMENTS,
+    MESSAGE_KEY_COLUMNS,
+    SKIPPED_OPERATIONS,
+    SNAPSHOT_SELECT_STATEMENT_OVERRIDES,
+    snapshot_mode,
+)
 from ottla.connect.connectors.debezium.table_reader import CaptureConnector
 from ottla.connect.connectors.table_sinks import CatalogSink, CopySink, DatabaseSink
 from ottla.connect.copies.tables import names_of
 from ottla.connect.verify.copy.sides import DatabaseSide, Side
 from ottla.connect.verify.copy.table import Pair
 
-_SELECTIVE_SOURCE_SETTINGS: Final = (
-    *("transforms", "message.key.columns", "database.initial.statements"),
-    *("column.truncate.to.*", "column.mask.with.*", "column.mask.hash.*"),
-    *("snapshot.include.collection.list", "snapshot.select.statement.overrides"),
+_SELECTIVE_SOURCE_SETTINGS: Final[tuple[Setting[object], ...]] = (
+    TRANSFORM_ALIASES,
+    MESSAGE_KEY_COLUMNS,
+    DATABASE_INITIAL_STATEMENTS,
+    *MASKS,
+    SNAPSHOT_INCLUDE_COLLECTION_LIST,
+    SNAPSHOT_SELECT_STATEMENT_OVERRIDES,
 )
 _SELECTIVE_MEMBERS: Final = """
 SELECT 1 FROM pg_publication p JOIN pg_publication_rel member ON prpubid = p.oid
@@ -65,7 +83,7 @@ def copy_side(sink: ConnectorConfig) -> Iterator[Side]:
 def pair_of(source: ConnectorConfig, sink: ConnectorConfig, table: TableId) -> Pair:
     """Return where a plain copy has a table."""
     names = names_of(source.values)
-    included = NameFilter.parse(source.values, "column")
+    included = NameFilter.parse(source.values, COLUMN_LISTS)
     topic = names.topic(table)
     block = {"name": names.prefix, "db": table.namespace, "table": table.name}
     address = _capture(source).address(source.values)
@@ -85,10 +103,10 @@ def pair_of(source: ConnectorConfig, sink: ConnectorConfig, table: TableId) -> P
 
 def _selective_setting(source: ConnectorConfig) -> str | None:
     values = source.values
-    is_selective = {name: bool(values[name]) for name in _SELECTIVE_SOURCE_SETTINGS} | {
+    is_selective = {setting.name: bool(values[setting]) for setting in _SELECTIVE_SOURCE_SETTINGS} | {
         "snapshot.mode": snapshot_mode(values) in ("no_data", "initial_only"),
-        "skipped.operations": not set(values["skipped.operations"]).isdisjoint("cud"),
-        "binary.handling.mode": values["binary.handling.mode"] != "bytes",
+        "skipped.operations": not set(values[SKIPPED_OPERATIONS]).isdisjoint("cud"),
+        "binary.handling.mode": values[BINARY_HANDLING_MODE] != "bytes",
     }
     return next((name for name in is_selective if is_selective[name]), None)
 

@@ -18,6 +18,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.client import KafkaError, TopicPartition
+from ottla.connect.api.connector_settings import TOPICS, TOPICS_REGEX
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.databases.drivers import connect
 from ottla.connect.connectors.databases.model import Database
@@ -75,8 +76,8 @@ class _SinkOffsets:
         """They are left out: the sink commits no offset after a change event that it skips for lack of a key."""
         self.topics = topics
         self._needs_keys = needs_keys
-        self._names = config.values["topics"]
-        self._pattern = re.compile(config.values["topics.regex"])
+        self._names = config.values[TOPICS]
+        self._pattern = re.compile(config.values[TOPICS_REGEX])
         self._group = group
         self._control = control
 

@@ -6,7 +6,7 @@ from ottla.connect.api import Values
 from ottla.connect.connectors.debezium.filters import TableFilter, TableId
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.postgres.connector import PostgresConnector
-from ottla.connect.connectors.postgres.settings import reselected_columns
+from ottla.connect.connectors.postgres.settings import SCHEMA_LISTS, reselected_columns
 
 CONNECTION = {"database.hostname": "db", "database.user": "cdc", "database.dbname": "shop"}
 RESELECT = "io.debezium.processors.reselect.ReselectColumnsPostProcessor"
@@ -30,7 +30,7 @@ def test_a_configuration_for_debezium_1_is_obeyed() -> None:
     assert values.errors == []
     assert [warning.split()[0] for warning in values.warnings] == ["plugin.name:", "database.history.kafka.topic"]
     tables = [("inventory", "orders"), ("inventory", "log_12"), ("inventory", "tmp"), ("public", "orders")]
-    assert [table for table in tables if TableId(*table) in TableFilter.parse(values, "schema")] == tables[:1]
+    assert [table for table in tables if TableId(*table) in TableFilter.parse(values, SCHEMA_LISTS)] == tables[:1]
     assert Names.parse(values, has_schemas=True).schema("db-1.inventory.orders.Key") == "db_1.inventory.orders.Key"
 
 

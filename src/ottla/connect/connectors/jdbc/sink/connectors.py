@@ -5,12 +5,25 @@ from abc import abstractmethod
 from collections.abc import Iterator, Mapping
 from typing import Any, ClassVar
 
-from ottla.connect.api import ConfigError, Definition, Finding, Remote, SinkConnector, SinkContext, TaskContext, Values
+from ottla.connect.api import (
+    ConfigError,
+    Definition,
+    Finding,
+    Remote,
+    Setting,
+    SinkConnector,
+    SinkContext,
+    TaskContext,
+    Values,
+)
 from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector_settings import ERRORS_TOLERANCE, TRANSFORM_ALIASES
+from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.databases.model import Database
 from ottla.connect.connectors.databases.writes import Action
 from ottla.connect.connectors.jdbc.connection import address_of, connection_errors, connection_files, connection_needs
+from ottla.connect.connectors.jdbc.sink import settings
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.connect.connectors.jdbc.sink.preflight import existing_tables, preflight
 from ottla.connect.connectors.jdbc.sink.settings import CONFLUENT, DEBEZIUM
@@ -60,7 +73,7 @@ class JdbcSinkConnector(_JdbcSink):
         return _confluent_options(config)
 
     def key_use(self, config: Values, topic: str) -> KeyUse:
-        return "identity" if config["pk.mode"] == "record_key" else "ignored"
+        return "identity" if config[settings.PK_MODE] == "record_key" else "ignored"
 
 
 class DebeziumJdbcSinkConnector(_JdbcSink):
@@ -70,7 +83,7 @@ class DebeziumJdbcSinkConnector(_JdbcSink):
 
     def check(self, config: Values) -> list[ConfigError]:
         errors = connection_errors(config) + _key_errors(_debezium_options(config), "primary.key.mode")
-        if config["field.include.list"] and config["field.exclude.list"]:
+        if config[settings.FIELD_INCLUDE_LIST] and config[settings.FIELD_EXCLUDE_LIST]:
             errors.append(ConfigError("field.exclude.list", "fields can be included or excluded, but not both"))
         options = _debezium_options(config)
         if options.copies_keyless and not (options.rebuilds and options.deletes and options.key_mode == "record_key"):
@@ -85,16 +98,18 @@ class DebeziumJdbcSinkConnector(_JdbcSink):
         return existing_tables(address_of(config), context)
 
     def key_use(self, config: Values, topic: str) -> KeyUse:
-        return "identity" if config["primary.key.mode"] == "record_key" else "ignored"
+        return "identity" if config[settings.PRIMARY_KEY_MODE] == "record_key" else "ignored"
 
     def is_plain_copy(self, config: Values, text: Mapping[str, str]) -> bool:
         """Implements ``CopySink``."""
         return (
-            config["insert.mode"] == "upsert"
-            and config["primary.key.mode"] == "record_key"
-            and config["delete.enabled"]
-            and config["use.time.zone"] in ("UTC", "Z")
-            and not (config["transforms"] or config["field.include.list"] or config["field.exclude.list"])
+            config[settings.INSERT_MODE] == "upsert"
+            and config[settings.PRIMARY_KEY_MODE] == "record_key"
+            and config[settings.DELETE_ENABLED]
+            and config[settings.USE_TIME_ZONE] in ("UTC", "Z")
+            and not (
+                config[TRANSFORM_ALIASES] or config[settings.FIELD_INCLUDE_LIST] or config[settings.FIELD_EXCLUDE_LIST]
+            )
         )
 
     def copies_keyless(self, config: Values) -> bool:
@@ -107,69 +122,73 @@ class DebeziumJdbcSinkConnector(_JdbcSink):
 
 
 def _confluent_options(config: Values) -> Options:
-    tables = {topic.strip(): table.strip() for topic, _, table in _split(config["topics.to.tables.mapping"])}
-    included = frozenset(config["fields.whitelist"])
+    tables = {topic.strip(): table.strip() for topic, _, table in _split(config[settings.TOPICS_TO_TABLES_MAPPING])}
+    included = frozenset(config[settings.FIELDS_WHITELIST])
 
     def table_format(topic: str) -> str:
-        name: str = config["table.name.format"].strip().replace("${topic}", topic)
-        return tables.get(topic) or (re.sub("[^a-zA-Z0-9]", "_", name) if config["table.name.normalize"] else name)
+        name: str = config[settings.TABLE_NAME_FORMAT].strip().replace("${topic}", topic)
+        return tables.get(topic) or (
+            re.sub("[^a-zA-Z0-9]", "_", name) if config[settings.TABLE_NAME_NORMALIZE] else name
+        )
 
     return Options(
         **_shared_options(config),
-        key_mode=config["pk.mode"],
-        key_fields=config["pk.fields"],
+        key_mode=config[settings.PK_MODE],
+        key_fields=config[settings.PK_FIELDS],
         key_setting="pk.fields",
         table_format=table_format,
         includes=lambda _, field: not included or field in included,
-        quotes=config["quote.sql.identifiers"] == "always" and config["sql.quote.identifiers"],
-        creates=config["auto.create"],
-        evolves=config["auto.evolve"],
-        zone=zone_of(config["db.timezone"]),
-        replaces_nulls=config["replace.null.with.default"],
-        timestamp_fields=config["timestamp.fields.list"],
-        timestamp_type="NanoTimestamp" if config["timestamp.precision.mode"] == "nanoseconds" else "MicroTimestamp",
-        string_column=config["string.output.value.column.name"],
-        max_retries=config["max.retries"],
-        backoff_ms=config["retry.backoff.ms"],
+        quotes=config[settings.QUOTE_SQL_IDENTIFIERS] == "always" and config[settings.SQL_QUOTE_IDENTIFIERS],
+        creates=config[settings.AUTO_CREATE],
+        evolves=config[settings.AUTO_EVOLVE],
+        zone=zone_of(config[settings.DB_TIMEZONE]),
+        replaces_nulls=config[settings.REPLACE_NULL_WITH_DEFAULT],
+        timestamp_fields=config[settings.TIMESTAMP_FIELDS_LIST],
+        timestamp_type="NanoTimestamp"
+        if config[settings.TIMESTAMP_PRECISION_MODE] == "nanoseconds"
+        else "MicroTimestamp",
+        string_column=config[settings.STRING_OUTPUT_VALUE_COLUMN_NAME],
+        max_retries=config[settings.MAX_RETRIES],
+        backoff_ms=config[settings.RETRY_BACKOFF_MS],
     )
 
 
 def _debezium_options(config: Values) -> Options:
-    def listed(setting: str, topic: str) -> set[str]:
+    def listed(setting: Setting[tuple[str, ...]], topic: str) -> set[str]:
         return {field for scope, _, field in _split(config[setting]) if scope in ("", topic)}
 
     def includes(topic: str, field: str) -> bool:
-        included = listed("field.include.list", topic)
-        return field in included if included else field not in listed("field.exclude.list", topic)
+        included = listed(settings.FIELD_INCLUDE_LIST, topic)
+        return field in included if included else field not in listed(settings.FIELD_EXCLUDE_LIST, topic)
 
-    evolves = config["schema.evolution"] == "basic"
+    evolves = config[settings.SCHEMA_EVOLUTION] == "basic"
     return Options(
         **_shared_options(config),
-        key_mode=config["primary.key.mode"],
-        key_fields=config["primary.key.fields"],
+        key_mode=config[settings.PRIMARY_KEY_MODE],
+        key_fields=config[settings.PRIMARY_KEY_FIELDS],
         key_setting="primary.key.fields",
-        truncates=config["truncate.enabled"],
-        copies_keyless=config["keyless.table.handling.mode"] == "copy",
+        truncates=config[settings.TRUNCATE_ENABLED],
+        copies_keyless=config[settings.KEYLESS_TABLE_HANDLING_MODE] == "copy",
         reads_envelopes=True,
-        table_format=lambda topic: config["collection.name.format"].replace("${topic}", topic.replace(".", "_")),
+        table_format=lambda topic: config[settings.COLLECTION_NAME_FORMAT].replace("${topic}", topic.replace(".", "_")),
         includes=includes,
-        quotes=config["quote.identifiers"],
+        quotes=config[settings.QUOTE_IDENTIFIERS],
         creates=evolves,
         evolves=evolves,
-        postgis_schema=config["dialect.postgres.postgis.schema"],
-        zone=zone_of(config["use.time.zone"]),
-        max_retries=config["flush.max.retries"],
-        backoff_ms=config["flush.retry.delay.ms"],
+        postgis_schema=config[settings.DIALECT_POSTGRES_POSTGIS_SCHEMA],
+        zone=zone_of(config[settings.USE_TIME_ZONE]),
+        max_retries=config[settings.FLUSH_MAX_RETRIES],
+        backoff_ms=config[settings.FLUSH_RETRY_DELAY_MS],
     )
 
 
 def _shared_options(config: Values) -> dict[str, Any]:
     return {
-        "mode": "insert" if config["insert.mode"] == "multi" else config["insert.mode"],
-        "deletes": config["delete.enabled"],
-        "merges": config["use.reduction.buffer"],
-        "is_tolerant": config["errors.tolerance"] == "all",
-        "placeholder": config["unavailable.value.placeholder"],
+        "mode": "insert" if config[settings.INSERT_MODE] == "multi" else config[settings.INSERT_MODE],
+        "deletes": config[settings.DELETE_ENABLED],
+        "merges": config[settings.USE_REDUCTION_BUFFER],
+        "is_tolerant": config[ERRORS_TOLERANCE] == "all",
+        "placeholder": config[PLACEHOLDER],
     }
 
 

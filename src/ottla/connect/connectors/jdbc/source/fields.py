@@ -13,6 +13,7 @@ from msgspec.structs import replace
 from ottla.connect.api import DataType, Values
 from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.databases.model import Column
+from ottla.connect.connectors.jdbc.source import settings
 from ottla.formats.java.datetimes.zones import zone_of
 from ottla.formats.types.annotations import DEFAULT_PRECISION
 from ottla.formats.types.conversion import Convert
@@ -59,12 +60,12 @@ class FieldMapping:
 
     def __init__(self, config: Values, address: Address) -> None:
         self._dialect = address.dialect
-        self._numeric = config["numeric.mapping"] or (
-            "precision_only" if config["numeric.precision.mapping"] else "none"
+        self._numeric = config[settings.NUMERIC_MAPPING] or (
+            "precision_only" if config[settings.NUMERIC_PRECISION_MAPPING] else "none"
         )
-        self._granularity: str = config["timestamp.granularity"]
+        self._granularity = config[settings.TIMESTAMP_GRANULARITY]
         self._zero_dates_are_null = "zero_dates" in address.options
-        self.zone = zone_of(config["db.timezone"]).rules
+        self.zone = zone_of(config[settings.DB_TIMEZONE]).rules
 
     def field(self, column: Column) -> ColumnField:
         is_temporal = column.family in ("date", "time", "timestamp", "instant")

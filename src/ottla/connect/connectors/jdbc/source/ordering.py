@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, Final, cast
 
 from ottla.connect.api import ConfigError, SourceOffset, Values
 from ottla.connect.connectors.databases.model import Column, Database, find_column
+from ottla.connect.connectors.jdbc.source import settings
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.relations import Relation
 from ottla.connect.connectors.jdbc.source.selection import mapped_columns
@@ -60,7 +61,7 @@ class Ordering:
         self._zone = zone
         self.timestamp: str | None = None
         self.number: str | None = None
-        if "timestamp" in config["mode"]:
+        if "timestamp" in config[settings.MODE]:
             found = _timestamp_columns(relation, columns, config, is_typed=database.dialect != "sqlite")
             names = [relation.column_sql(database, column) for column in found]
             self.timestamp = names[0] if len(names) == 1 else f"COALESCE({', '.join(names)})"
@@ -68,7 +69,7 @@ class Ordering:
                 self.timestamp = f"utc_text({self.timestamp})"
             if database.dialect == "sqlite" or any(column.family == "instant" for column in found):
                 self._zone = UTC
-        if "incrementing" in config["mode"]:
+        if "incrementing" in config[settings.MODE]:
             self.number = relation.column_sql(database, _incrementing_column(relation, columns, config))
         self.expressions = [expression for expression in (self.timestamp, self.number) if expression]
 
@@ -107,11 +108,13 @@ class Ordering:
         """Return an offset's position. The configured initial values stand in for the fields that it lacks."""
         position: list[Any] = []
         if self.timestamp is not None:
-            moment = EPOCH + timedelta(milliseconds=int(offset.get("timestamp", self._config["timestamp.initial"])))
+            moment = EPOCH + timedelta(
+                milliseconds=int(offset.get("timestamp", self._config[settings.TIMESTAMP_INITIAL]))
+            )
             moment += timedelta(microseconds=int(offset.get("timestamp_nanos", 0)) // 1000 % 1000)
             position.append(_text(moment, self._zone))
         if self.number is not None:
-            position.append(int(offset.get("incrementing", self._config["incrementing.initial"])))
+            position.append(int(offset.get("incrementing", self._config[settings.INCREMENTING_INITIAL])))
         return tuple(position)
 
     def _literals(self, position: Position) -> list[str]:
@@ -127,9 +130,9 @@ def _text(moment: datetime, zone: tzinfo) -> str:
 
 
 def _incrementing_column(relation: Relation, columns: Sequence[Column], config: Values) -> Column:
-    mapped = mapped_columns(config["incrementing.column.mapping"], relation.table)
+    mapped = mapped_columns(config[settings.INCREMENTING_COLUMN_MAPPING], relation.table)
     automatic = (column.name for column in columns if column.auto_increment)
-    name = mapped[0] if mapped else config[_INCREMENTING].strip() or next(automatic, None)
+    name = mapped[0] if mapped else config[settings.INCREMENTING_COLUMN_NAME].strip() or next(automatic, None)
     if name is None:
         raise ConfigError(_INCREMENTING, f"{relation.label} has no auto-increment column, so one must be named")
     column = _named(relation, columns, name, _INCREMENTING)
@@ -142,7 +145,10 @@ def _incrementing_column(relation: Relation, columns: Sequence[Column], config: 
 def _timestamp_columns(
     relation: Relation, columns: Sequence[Column], config: Values, *, is_typed: bool
 ) -> list[Column]:
-    names = mapped_columns(config["timestamp.columns.mapping"], relation.table) or config[_TIMESTAMP]
+    names: Sequence[str] = (
+        mapped_columns(config[settings.TIMESTAMP_COLUMNS_MAPPING], relation.table)
+        or config[settings.TIMESTAMP_COLUMN_NAME]
+    )
     if not names:
         raise ConfigError("timestamp.columns.mapping", f"no entry matches {relation.label}")
     found = [_named(relation, columns, name, _TIMESTAMP) for name in names]
@@ -165,7 +171,7 @@ def _named(relation: Relation, columns: Sequence[Column], name: str, setting: st
 def _check_not_null(relation: Relation, columns: Sequence[Column], config: Values, setting: str) -> None:
     # Databases report all columns of views and queries as nullable.
     is_table = relation.table is not None and "VIEW" not in relation.table.kind
-    if is_table and config["validate.non.null"] and all(column.nullable for column in columns):
+    if is_table and config[settings.VALIDATE_NON_NULL] and all(column.nullable for column in columns):
         raise ConfigError(
             setting,
             f"the column of {relation.label} is nullable, and rows with NULL are never read: declare it NOT NULL, or "

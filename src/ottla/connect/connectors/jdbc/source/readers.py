@@ -14,6 +14,7 @@ import msgspec
 
 from ottla.connect.api import SourceContext, SourceOffset, SourceRecord, Values, struct_of
 from ottla.connect.connectors.databases.model import Database, Row
+from ottla.connect.connectors.jdbc.source import settings
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.frontier import Frontier, open_writers
 from ottla.connect.connectors.jdbc.source.ordering import Ordering, Position, now_seconds
@@ -58,7 +59,7 @@ class Projection:
         ]
         name = None if relation.table is None else relation.table.short
         self._schema = struct_of(zip(self._names, (field.type for field in fields), strict=True), name=name)
-        self._topic: str = config["topic.prefix"] + (name or "")
+        self._topic: str = config[settings.TOPIC_PREFIX] + (name or "")
         self._origin = {"query": self._topic} if name is None else {"table": name}
         self._context = context
 
@@ -93,7 +94,7 @@ class BulkReader(Reader):
     def read(self) -> list[SourceRecord]:
         if self.stream is None:
             self._projection, self._count = self._project(), 0
-            self.stream = self._database.stream(self._query(), self._config["batch.max.rows"])
+            self.stream = self._database.stream(self._query(), self._config[settings.BATCH_MAX_ROWS])
         rows = next(self.stream, ())
         self.has_more = bool(rows)
         if not rows:
@@ -125,13 +126,17 @@ class IncrementalReader(Reader):
         self._frontier = Frontier()
         # A limit in the suffix could end a page in the middle of a position's rows, so it becomes the page size.
         limit = _ROW_LIMIT.search(_suffix(config))
-        self._size = min(config["batch.max.rows"], int(limit[1] or limit[2])) if limit else config["batch.max.rows"]
+        self._size = (
+            min(config[settings.BATCH_MAX_ROWS], int(limit[1] or limit[2]))
+            if limit
+            else config[settings.BATCH_MAX_ROWS]
+        )
         self._suffix = _ROW_LIMIT.sub("", _suffix(config))
         self._projection, self._ordering = self._describe()
         stored = [(partition, found) for partition in relation.partitions if (found := context.offset(partition))]
         self._partition, offset = stored[0] if stored else (relation.partitions[0], {})
         self._position = self._streamed = self._ordering.position(offset)
-        if self._ordering.timestamp and "timestamp" not in offset and config["timestamp.initial"] == -1:
+        if self._ordering.timestamp and "timestamp" not in offset and config[settings.TIMESTAMP_INITIAL] == -1:
             # Committed at once, because a restart must not move the start.
             self._reach(self._ordering.position({**offset, "timestamp": now_seconds(database) * 1000 - 1}))
 
@@ -200,7 +205,7 @@ class IncrementalReader(Reader):
         database, ordering, source = self._database, self._ordering, self._relation.sql(self._database)
 
         def latest() -> int:
-            return (now_seconds(database) * 1000 - int(self._config["timestamp.delay.interval.ms"])) // 1000
+            return (now_seconds(database) * 1000 - int(self._config[settings.TIMESTAMP_DELAY_INTERVAL_MS])) // 1000
 
         def highest() -> int | None:
             ((found,),) = database.execute(
@@ -240,4 +245,4 @@ class IncrementalReader(Reader):
 
 
 def _suffix(config: Values) -> str:
-    return str(config["query.suffix"]).strip().rstrip(";")
+    return str(config[settings.QUERY_SUFFIX]).strip().rstrip(";")

@@ -30,35 +30,45 @@ SETTINGS: Final = Definition(
     *group("Database", *CONNECTION),
     *group(
         "Tables",
-        Setting(
+        TABLE_WHITELIST := Setting(
             "table.whitelist", Type.LIST, "The names of the tables to read; by default all.", (), importance="HIGH"
         ),
-        Setting("table.blacklist", Type.LIST, "The names of the tables to skip.", ()),
-        Setting(
+        TABLE_BLACKLIST := Setting("table.blacklist", Type.LIST, "The names of the tables to skip.", ()),
+        TABLE_INCLUDE_LIST := Setting(
             "table.include.list",
             Type.LIST,
             "Regular expressions for the tables to read. Each must match a whole name, with or without its qualifiers.",
             default=(),
             validator=_check_patterns,
         ),
-        Setting(
+        TABLE_EXCLUDE_LIST := Setting(
             "table.exclude.list",
             Type.LIST,
             "Regular expressions for the tables to skip.",
             (),
             validator=_check_patterns,
         ),
-        Setting("table.types", Type.LIST, "The kinds of tables to read.", default=("TABLE",), choices=_TABLE_TYPES),
-        Setting("schema.pattern", Type.STRING, "A SQL `LIKE` pattern for PostgreSQL's schemas; by default all."),
-        Setting("catalog.pattern", Type.STRING, "A SQL `LIKE` pattern for MySQL's databases; by default the URL's."),
-        Setting("query", Type.STRING, "A query to read instead of tables. Its topic is `topic.prefix`.", default=""),
-        Setting("query.suffix", Type.STRING, "SQL that is appended to each query.", default="", importance="LOW"),
+        TABLE_TYPES := Setting(
+            "table.types", Type.LIST, "The kinds of tables to read.", default=("TABLE",), choices=_TABLE_TYPES
+        ),
+        SCHEMA_PATTERN := Setting(
+            "schema.pattern", Type.STRING, "A SQL `LIKE` pattern for PostgreSQL's schemas; by default all."
+        ),
+        CATALOG_PATTERN := Setting(
+            "catalog.pattern", Type.STRING, "A SQL `LIKE` pattern for MySQL's databases; by default the URL's."
+        ),
+        QUERY := Setting(
+            "query", Type.STRING, "A query to read instead of tables. Its topic is `topic.prefix`.", default=""
+        ),
+        QUERY_SUFFIX := Setting(
+            "query.suffix", Type.STRING, "SQL that is appended to each query.", default="", importance="LOW"
+        ),
         *ignored("quote.sql.identifiers, sql.quote.identifiers", "names are always taken from the catalog and quoted"),
         *ignored("table.monitoring.startup.polling.limit.ms", "each task lists the tables itself"),
     ),
     *group(
         "Mode",
-        Setting(
+        MODE := Setting(
             "mode",
             Type.STRING,
             "How new rows are detected; `bulk` reads all rows each time.",
@@ -66,51 +76,55 @@ SETTINGS: Final = Definition(
             choices=("bulk", "incrementing", "timestamp", "timestamp+incrementing"),
             importance="HIGH",
         ),
-        Setting(
+        INCREMENTING_COLUMN_NAME := Setting(
             "incrementing.column.name",
             Type.STRING,
             "The integer column whose value grows with each new row; by default the auto-increment column.",
             default="",
             importance="HIGH",
         ),
-        Setting(
+        TIMESTAMP_COLUMN_NAME := Setting(
             "timestamp.column.name",
             Type.LIST,
             "The columns with the time of a row's last change. The first one that is not null counts.",
             default=(),
             importance="HIGH",
         ),
-        Setting(
+        INCREMENTING_COLUMN_MAPPING := Setting(
             "incrementing.column.mapping",
             Type.LIST,
             "The incrementing column by table, as `pattern:column`. The first matching regular expression counts.",
             default=(),
             validator=_check_mapping,
         ),
-        Setting(
+        TIMESTAMP_COLUMNS_MAPPING := Setting(
             "timestamp.columns.mapping",
             Type.LIST,
             "The timestamp columns by table, as `pattern:[column|column]`.",
             default=(),
             validator=_check_mapping,
         ),
-        Setting("incrementing.initial", Type.LONG, "Without an offset, reading starts after this number.", default=-1),
-        Setting(
+        INCREMENTING_INITIAL := Setting(
+            "incrementing.initial", Type.LONG, "Without an offset, reading starts after this number.", default=-1
+        ),
+        TIMESTAMP_INITIAL := Setting(
             "timestamp.initial",
             Type.LONG,
             "Without an offset, reading starts after this time in epoch milliseconds; -1 is the current time.",
             default=0,
             aliases=("timestamp.initial.ms",),
         ),
-        Setting(
+        TIMESTAMP_DELAY_INTERVAL_MS := Setting(
             "timestamp.delay.interval.ms",
             Type.LONG,
             "How old a timestamp must be before its row is read, so that open transactions can commit first.",
             default=0,
             minimum=0,
         ),
-        Setting("validate.non.null", Type.BOOLEAN, "Whether the mode's columns of a table must be NOT NULL.", True),
-        Setting(
+        VALIDATE_NON_NULL := Setting(
+            "validate.non.null", Type.BOOLEAN, "Whether the mode's columns of a table must be NOT NULL.", True
+        ),
+        TRANSACTION_ISOLATION_MODE := Setting(
             "transaction.isolation.mode",
             Type.STRING,
             "The isolation level of queries.",
@@ -126,25 +140,33 @@ SETTINGS: Final = Definition(
     ),
     *group(
         "Connector",
-        Setting("topic.prefix", Type.STRING, "A table's topic is this and its name.", default="", importance="HIGH"),
-        Setting("poll.interval.ms", Type.INT, "How often to look for new rows.", default=5000, minimum=0),
-        Setting("table.poll.interval.ms", Type.LONG, "How often to look for new tables.", default=60_000, minimum=0),
-        Setting("batch.max.rows", Type.INT, "The most rows that are read at once.", 1000, minimum=1, maximum=1_000_000),
-        Setting(
+        TOPIC_PREFIX := Setting(
+            "topic.prefix", Type.STRING, "A table's topic is this and its name.", default="", importance="HIGH"
+        ),
+        POLL_INTERVAL_MS := Setting(
+            "poll.interval.ms", Type.INT, "How often to look for new rows.", default=5000, minimum=0
+        ),
+        TABLE_POLL_INTERVAL_MS := Setting(
+            "table.poll.interval.ms", Type.LONG, "How often to look for new tables.", default=60_000, minimum=0
+        ),
+        BATCH_MAX_ROWS := Setting(
+            "batch.max.rows", Type.INT, "The most rows that are read at once.", 1000, minimum=1, maximum=1_000_000
+        ),
+        NUMERIC_MAPPING := Setting(
             "numeric.mapping",
             Type.STRING,
             "Whether `NUMERIC` columns become integers and doubles where they fit; by default they are decimals.",
             choices=("none", "precision_only", "best_fit", "best_fit_eager_double"),
         ),
-        Setting(
+        NUMERIC_PRECISION_MAPPING := Setting(
             "numeric.precision.mapping",
             Type.BOOLEAN,
             "If true, the default of `numeric.mapping` is `precision_only`.",
             default=False,
             importance="LOW",
         ),
-        time_zone("db.timezone"),
-        Setting(
+        DB_TIMEZONE := time_zone("db.timezone"),
+        TIMESTAMP_GRANULARITY := Setting(
             "timestamp.granularity",
             Type.STRING,
             "The type of timestamp fields. Connect's logical type has milliseconds.",

@@ -8,6 +8,7 @@ from typing import Final
 
 from ottla.connect.api import ConfigError, SourceContext, SourceRecord, SourceTask, Values
 from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.jdbc.source import settings
 from ottla.connect.connectors.jdbc.source.fields import FieldMapping
 from ottla.connect.connectors.jdbc.source.ordering import register_functions
 from ottla.connect.connectors.jdbc.source.readers import BulkReader, IncrementalReader, Reader
@@ -51,13 +52,13 @@ class JdbcSourceTask(SourceTask):
             self._list()
         records: list[SourceRecord] = []
         for relation in streaming or [relation for relation, due in self._due.items() if due <= now]:
-            pause = self._config["poll.interval.ms"] / 1000
+            pause = self._config[settings.POLL_INTERVAL_MS] / 1000
             with self._attempt(relation):
                 reader = self._reader(relation)
                 records += reader.read()
                 pause = 0 if reader.has_more else min(pause, WAIT_SECONDS) if reader.waits else pause
             self._due[relation] = time.monotonic() + pause
-            if len(records) >= self._config["batch.max.rows"] or self._is_streaming(relation):
+            if len(records) >= self._config[settings.BATCH_MAX_ROWS] or self._is_streaming(relation):
                 self._due[relation] = self._due.pop(relation)
                 break
         self._report()
@@ -70,8 +71,8 @@ class JdbcSourceTask(SourceTask):
 
     def _list(self) -> None:
         """Find the relations to read."""
-        self._next_list = time.monotonic() + self._config["table.poll.interval.ms"] / 1000
-        if query := self._config["query"].strip().rstrip(";"):
+        self._next_list = time.monotonic() + self._config[settings.TABLE_POLL_INTERVAL_MS] / 1000
+        if query := self._config[settings.QUERY].strip().rstrip(";"):
             self._due.setdefault(Relation(query=query), 0.0)
             self._context.set_task_config({"tables": ""})
             return
@@ -95,7 +96,7 @@ class JdbcSourceTask(SourceTask):
 
     def _reader(self, relation: Relation) -> Reader:
         if relation not in self._readers:
-            reader = BulkReader if self._config["mode"] == "bulk" else IncrementalReader
+            reader = BulkReader if self._config[settings.MODE] == "bulk" else IncrementalReader
             self._readers[relation] = reader(self._database, relation, self._mapping, self._config, self._context)
         return self._readers[relation]
 

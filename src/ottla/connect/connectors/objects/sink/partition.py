@@ -180,7 +180,7 @@ class PartitionWriter:
             and config[settings.ROTATE_FILE_ON_PARTITION_CHANGE]
         ):
             return True
-        open_max: int = config[settings.PARTITIONER_MAX_OPEN_FILES]
+        open_max = config[settings.PARTITIONER_MAX_OPEN_FILES]
         return len(buffer.objects) >= (open_max if open_max > 0 else _OPEN_OBJECTS_MAX)
 
     def _due_ms(self, now_ms: int) -> float:

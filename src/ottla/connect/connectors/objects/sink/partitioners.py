@@ -58,7 +58,7 @@ class Partitioner:
         """Raises ``ConfigError``."""
         self._config = config
         self._zone = zone_of(config[settings.TIMEZONE] or "UTC")
-        self._delimiter: str = config[DIRECTORY_DELIM]
+        self._delimiter = config[DIRECTORY_DELIM]
         self._kind: str = config[settings.PARTITIONER_CLASS].rpartition(".")[2]
         self._affix = given(config, settings.S3_SCHEMA_PARTITION_AFFIX_TYPE, "NONE")
         self._joined = lru_cache(1024)(self._join)

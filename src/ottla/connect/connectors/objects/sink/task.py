@@ -98,7 +98,7 @@ class ObjectSinkTask(SinkTask):
 
     def _accepts_tombstone(self, record: SinkRecord) -> bool:
         config = self._config
-        behavior: str = config[settings.BEHAVIOR_ON_NULL_VALUES]
+        behavior = config[settings.BEHAVIOR_ON_NULL_VALUES]
         has_queue = config[ERRORS_TOLERANCE] == "all" and config[ERRORS_DEADLETTERQUEUE_TOPIC_NAME].strip()
         if behavior == "fail" or (behavior == "ignore" and config[settings.REPORT_NULL_VALUES_TO_DLQ] and has_queue):
             remedy = "; set it to ignore to skip tombstones" if behavior == "fail" else ""

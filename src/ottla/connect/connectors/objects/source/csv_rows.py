@@ -31,7 +31,7 @@ class CsvRows:
 
     def __init__(self, config: Values) -> None:
         self._config = config
-        self._quote: int = config[settings.CSV_QUOTE_CHAR]
+        self._quote = config[settings.CSV_QUOTE_CHAR]
         self._splitter = Splitter(
             Dialect(delimiter=chr(separator_code(config)), quote=chr(self._quote), line_ends="\n")
         )

@@ -11,7 +11,7 @@ from ottla.connect.connectors.postgres.catalog import Catalog
 from ottla.connect.connectors.postgres.connection import Connection, identifier, literal
 from ottla.connect.connectors.postgres.replication.setup import plan_setup
 from ottla.connect.connectors.postgres.replication.synchronous import synchronous_findings
-from ottla.connect.connectors.postgres.settings import VERSION_MIN
+from ottla.connect.connectors.postgres.settings import SCHEMA_LISTS, SLOT_NAME, VERSION_MIN
 
 _MAY_REPLICATE: Final = """
 SELECT rolsuper OR rolreplication OR EXISTS (
@@ -38,7 +38,7 @@ def preflight(config: Values, context: SourceContext) -> Iterator[Finding]:
         role = identifier(connection.value("SELECT current_user::text"))
         streams = snapshot_mode(config) != "initial_only"
         if streams:
-            yield from _replication_findings(connection, role, config["slot.name"])
+            yield from _replication_findings(connection, role, config[SLOT_NAME])
             yield from synchronous_findings(connection)
         yield from dict.fromkeys(_access_findings(connection, role, config))
         if streams:
@@ -47,7 +47,7 @@ def preflight(config: Values, context: SourceContext) -> Iterator[Finding]:
 
 def captured_tables(config: Values, context: SourceContext) -> list[TableId]:
     """Return the tables that the filters select."""
-    captured = TableFilter.parse(config, "schema")
+    captured = TableFilter.parse(config, SCHEMA_LISTS)
     with closing(Connection(config, context)) as connection:
         return [table for table in Catalog(connection).tables() if table in captured]
 
@@ -76,7 +76,7 @@ def _replication_findings(connection: Connection, role: str, slot: str) -> Itera
 
 
 def _access_findings(connection: Connection, role: str, config: Values) -> Iterator[Finding]:
-    captured = TableFilter.parse(config, "schema")
+    captured = TableFilter.parse(config, SCHEMA_LISTS)
     rows = connection.query(_ACCESS)
     for schema, name, may_use_schema, may_read_some, may_read_all, has_row_security in rows:
         table = TableId(schema, name)

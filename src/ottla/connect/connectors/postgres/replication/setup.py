@@ -9,6 +9,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import Finding, SourceContext, SourcePartition, Values
 from ottla.connect.connectors.debezium.filters import TableFilter, TableId
+from ottla.connect.connectors.debezium.settings import SIGNAL_DATA_COLLECTION, SKIPPED_OPERATIONS, TOPIC_PREFIX
 from ottla.connect.connectors.postgres.connection import Connection, identifier, literal
 from ottla.connect.connectors.postgres.replication import findings, members
 from ottla.connect.connectors.postgres.replication.choice import Choice, Situation, choose, conflicts, leftovers
@@ -20,7 +21,7 @@ from ottla.connect.connectors.postgres.replication.state import (
     read_publications,
     read_tables,
 )
-from ottla.connect.connectors.postgres.settings import Options, SetupError
+from ottla.connect.connectors.postgres.settings import SCHEMA_LISTS, SLOT_NAME, Options, SetupError
 
 _OPERATIONS: Final = {"c": "insert", "u": "update", "d": "delete"}
 _CACHED_NAMES: Final = 1 << 16
@@ -31,9 +32,9 @@ class Needs:
 
     def __init__(self, config: Values) -> None:
         self.options = Options.parse(config)
-        self.is_captured = lru_cache(_CACHED_NAMES)(TableFilter.parse(config, "schema").__contains__)
-        self._signal_tables = {name.replace('"', "") for name in config["signal.data.collection"]}
-        self._skipped = {_OPERATIONS[code] for code in config["skipped.operations"] if code in _OPERATIONS}
+        self.is_captured = lru_cache(_CACHED_NAMES)(TableFilter.parse(config, SCHEMA_LISTS).__contains__)
+        self._signal_tables = {name.replace('"', "") for name in config[SIGNAL_DATA_COLLECTION]}
+        self._skipped = {_OPERATIONS[code] for code in config[SKIPPED_OPERATIONS] if code in _OPERATIONS}
 
     def is_needed(self, table: TableId) -> bool:
         return self.is_captured(table) or str(table) in self._signal_tables
@@ -109,7 +110,7 @@ def plan_setup(config: Values, context: SourceContext, connection: Connection) -
     situation = Situation(
         connector=context.name,
         options=options,
-        stored=context.offset({"server": config["topic.prefix"]}) or {},
+        stored=context.offset({"server": config[TOPIC_PREFIX]}) or {},
         version=version,
         publications=read_publications(connection),
         has_slot=has_slot,
@@ -140,7 +141,7 @@ def plan_setup(config: Values, context: SourceContext, connection: Connection) -
 
 def slot_partition(config: Values) -> SourcePartition:
     """Return the source partition that marks a slot as the connector's until the first position is committed."""
-    return {"server": config["topic.prefix"], "slot": config["slot.name"]}
+    return {"server": config[TOPIC_PREFIX], "slot": config[SLOT_NAME]}
 
 
 def _is_slot_unaccounted_for(situation: Situation) -> bool:
