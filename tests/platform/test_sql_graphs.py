@@ -231,15 +231,20 @@ def test_the_history_of_a_terminated_query_is_read_by_time_unless_it_lacks_versi
     wait_drained(server, create(server, f"CREATE TABLE all_taps AS {count};"))
     (entity,) = server.run(f"CREATE STREAM rough_taps AS {join.format('all_taps')};")
     assert "RECOMPUTE that query's table" in entity["warnings"][0]["message"]
-    server.run(f"TERMINATE {server.query('all_taps')['id']};")
-    (entity,) = server.run(f"CREATE STREAM old_taps AS {join.format('all_taps')};")
+    (entity,) = server.run("RECOMPUTE TABLE all_taps;")
+    assert "lacks versions" not in str(entity["warnings"])
+    numbered = [{"ID": second, "N": number} for number, second in enumerate(sorted(seconds), 1)]
+
+    def is_numbered(name: str) -> bool:
+        topic = server.run(f"DESCRIBE {name};")[0]["sourceDescription"]["topic"]
+        return [json.loads(record.value) for record in records_of(server, topic)] == numbered
+
+    wait_until(lambda: is_numbered("rough_taps"), seconds=SECONDS, what="the recomputed taps", pause=0.3)
+    server.run(f"TERMINATE {server.query('first_taps')['id']};")
+    (entity,) = server.run("CREATE STREAM old_taps AS SELECT t.k, f.id FROM tapped t JOIN first_taps f ON t.k = f.k;")
     assert "is terminated" in entity["warnings"][0]["message"]
     create(server, f"CREATE STREAM numbered_taps AS {join.format(f'({count})')};")
-    wait_until(
-        lambda: len(records_of(server, "NUMBERED_TAPS")) >= len(seconds), seconds=SECONDS, what="the joined taps"
-    )
-    rows = [json.loads(record.value) for record in records_of(server, "NUMBERED_TAPS")]
-    assert rows == [{"ID": second, "N": number} for number, second in enumerate(sorted(seconds), 1)]
+    wait_until(lambda: is_numbered("numbered_taps"), seconds=SECONDS, what="the joined taps", pause=0.3)
 
 
 def test_estimates_cut_lists_and_expiring_results_are_announced_unless_the_advice_is_taken(server: Server) -> None:

@@ -149,6 +149,7 @@ class _Generator:
             is_keyed=source.partitioner != "keyless",
             reads=frozenset({source.name}),
             unordered=frozenset({source.name}),
+            versions=oracle.versions_view(source.name) if source.is_table else None,
         )
         self._sources.append(source)
         self._relations.append(relation)
@@ -212,12 +213,7 @@ class _Generator:
     def _with_input(self, records: int) -> Graph | None:
         random, drawing = self._random, self._drawing
         sources = [
-            replace(
-                source,
-                disorder_ms=0 if source.name in drawing.ordered else source.disorder_ms,
-                has_rising_keys=source.has_rising_keys or source.name in drawing.rising,
-            )
-            for source in self._sources
+            replace(source, disorder_ms=0) if source.name in drawing.ordered else source for source in self._sources
         ]
         rounds = self._delays_max
         events = draw_events(random, sources, records, self._start_ms)

@@ -12,6 +12,7 @@ from harness.event_time.inputs import Event
 from harness.graphs.inputs import Source
 
 Kind = Literal["stream", "table", "expiring table", "windows", "final windows"]
+OLDER_ROWS = "after newer rows with their key"
 
 
 class Row(NamedTuple):
@@ -39,6 +40,8 @@ class Tolerance:
     """The view of the rows that may take the place of the others."""
     disordered: frozenset[str] = frozenset()
     """Its rows are not compared at the times at which one of these sources has a record still to come."""
+    needs_warning: bool = False
+    """They are compared all the same, unless a query warns of ``OLDER_ROWS``."""
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -48,6 +51,7 @@ class Expected:
     count: int | None = None
     """How many rows there must be, if ``rows`` does not say so."""
     unchecked_times: frozenset[int] = frozenset()
+    needs_warning: bool = False
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -114,8 +118,10 @@ class Graph:
         return rows
 
 
-def differences(actual: Mapping[str, Counter[Row]], expected: Mapping[str, Expected]) -> list[str]:
-    """Return a line for each result of ``actual`` that is wrong."""
+def differences(
+    actual: Mapping[str, Counter[Row]], expected: Mapping[str, Expected], *, has_older_rows: bool
+) -> list[str]:
+    """Return a line for each result of ``actual`` that is wrong. ``has_older_rows``: a query warns of them."""
 
     def some(rows: Counter[Row]) -> str:
         return f"{rows.total()} {[tuple(row) for row in sorted(rows, key=str)[:4]]}"
@@ -123,8 +129,9 @@ def differences(actual: Mapping[str, Counter[Row]], expected: Mapping[str, Expec
     lines = []
     for result, all_rows in actual.items():
         own = expected[result]
+        unchecked = own.unchecked_times if has_older_rows or not own.needs_warning else frozenset()
         rows, required = (
-            Counter({row: count for row, count in side.items() if row.time not in own.unchecked_times})
+            Counter({row: count for row, count in side.items() if row.time not in unchecked})
             for side in (all_rows, own.rows)
         )
         missing = required - rows

@@ -72,7 +72,6 @@ def draw_events(random: Random, sources: Sequence[Source], count: int, start_ms:
     shares = [random.choice((1, 1, 4)) for _ in sources]
     times: set[int] = set()
     changed_at: dict[tuple[str, str], int] = {}
-    newest: dict[str, int] = {}
     events = []
     now = start_ms
     for number in range(count):
@@ -84,14 +83,12 @@ def draw_events(random: Random, sources: Sequence[Source], count: int, start_ms:
         if source.has_nulls and not source.is_table and random.random() < 0.15:
             owner = NULL
         time = now - random.choice((0, source.disorder_ms, random.randint(0, source.disorder_ms)))
-        if source.is_table and (source.has_rising_keys or not source.has_offset_order):
+        if source.is_table and source.has_rising_keys:
             time = max(time, changed_at.get((source.name, owner), 0))
         while time in times:
             time += 1
         times.add(time)
-        newest[source.name] = max(time, newest.get(source.name, 0))
-        # Between partitions, a change counts as of the newest one before it (docs/reference/sql.md).
-        changed_at[source.name, owner] = time if source.has_offset_order else newest[source.name]
+        changed_at[source.name, owner] = time
         event = NullableEvent(
             topic=source.name,
             partition=0,

@@ -5,7 +5,6 @@ from __future__ import annotations
 from dataclasses import replace
 
 from harness.graphs.graph import Tolerance
-from harness.graphs.oracle import versions_view
 from harness.graphs.relations import Drawing, Operation, Relation, combined, derived, keyed
 
 _ID = "(COALESCE(l.id, 1) * 31 + COALESCE(r.id, 2)) % 1000003 AS id"
@@ -78,21 +77,23 @@ def join_as_of(drawing: Drawing, name: str, stream: Relation, table: Relation) -
     """Each event meets the rows of its time.
 
     If the table is out of order, that needs its changes to be there before the event, and each to be a whole row.
-    Otherwise only those events are compared at whose time no change was overtaken.
+    Otherwise only those events are compared at whose time no change was overtaken. If the changes are there, a query
+    must warn for that to apply.
     """
     drawing.coupled.append(stream.reads | table.reads)
     tolerance = None
     if drawing.random.random() < (0.5 if table.combines else 0.2) or not (table.unordered and drawing.grace_ms):
         drawing.ordered |= table.unordered
     elif table.combines or drawing.random.random() < 0.2:
-        tolerance = Tolerance(disordered=table.unordered)
+        tolerance = Tolerance(
+            disordered=table.unordered, needs_warning=table.combines and drawing.random.random() < 0.5
+        )
+        if tolerance.needs_warning:
+            drawing.current |= table.reads
     else:
         drawing.current |= table.reads
-    if table.source is not None:
-        table = replace(table, history=versions_view(table.name))
-    elif not table.combines:
-        # A filter writes no tombstone for a row that it has not selected, so the join lacks that version.
-        drawing.rising |= table.unordered
+    if table.versions is not None:
+        table = replace(table, history=table.versions)
     return replace(_look_up(drawing, name, stream, table, "", _OWN_INSTANT), tolerance=tolerance)
 
 

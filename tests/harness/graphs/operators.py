@@ -19,6 +19,8 @@ def filter_rows(drawing: Drawing, name: str, source: Relation) -> Operation:
     if source.history is not None:
         columns += ", since, until"
         result = replace(result, kind="windows", extent=source.extent, history=f"FROM {source.rows} WHERE {batch}")
+    if source.versions is not None:
+        result = replace(result, versions=f"FROM ({source.versions}) WHERE {batch}")
     columns = drawing.random.choice(("*", columns))
     select, draft = (f"SELECT {columns} FROM {source.sql} s WHERE {condition}" for condition in conditions)
     view = f"FROM {source.name} WHERE {batch}"

@@ -4,8 +4,8 @@ The view of a stream has the columns ``t, id, who, zone``. That of a table has t
 each ``t`` in ``instants``, so an operator on tables is ordinary SQL with ``t`` as a further key. The view of a windowed
 table also has ``since``, and its ``t`` is the last millisecond of the window.
 
-A table's row is the last one by offset. Only a stream that is joined with a source table gets the version with the
-highest timestamp, which ``versions_view`` has.
+A table's row is the last one by offset, in the partition that has the highest timestamp of its key. Only a stream that
+is joined with a source table, or with a filter of one, gets the version with the highest timestamp (``versions_view``).
 """
 
 from __future__ import annotations
@@ -24,18 +24,31 @@ from harness.graphs.inputs import ROUND_MS
 if TYPE_CHECKING:
     from duckdb import DuckDBPyConnection
 
-_EVENTS = '[{"topic": "VARCHAR", "n": "INT", "t": "BIGINT", "id": "BIGINT", "who": "VARCHAR", "zone": "VARCHAR"}]'
+_EVENTS = json.dumps(
+    [{"topic": "VARCHAR", "p": "INT", "n": "INT", "t": "BIGINT", "id": "BIGINT", "who": "VARCHAR", "zone": "VARCHAR"}]
+)
 
 
 def source_view(name: str, *, is_table: bool) -> str:
     if not is_table:
         return f"SELECT t, id, who, zone FROM events WHERE topic = '{name}'"
-    return _table_view(name, "n")
+    lasts = (
+        "SELECT i.t, max(e.t) AS highest, max(n) AS n, who FROM instants i JOIN events e ON e.t <= i.t "
+        f"WHERE topic = '{name}' GROUP BY i.t, who, p"
+    )
+    return (
+        f"SELECT l.t, id, who, zone, e.t AS changed FROM (SELECT t, arg_max(n, highest) AS n FROM ({lasts}) "
+        "GROUP BY t, who) l JOIN events e USING (n) WHERE id IS NOT NULL"
+    )
 
 
 def versions_view(name: str) -> str:
     """Return the view of a source table whose changes are sorted by time. ``changed`` is the timestamp of a row."""
-    return _table_view(name, "t")
+    return (
+        "SELECT i.t, e.id, e.who, e.zone, e.t AS changed FROM instants i JOIN (SELECT *, "
+        f"lead(t, 1, {2**62}) OVER (PARTITION BY who ORDER BY t) AS replaced FROM events WHERE topic = '{name}') e "
+        "ON e.t <= i.t AND i.t < e.replaced WHERE e.id IS NOT NULL"
+    )
 
 
 def expected_rows(graph: Graph) -> dict[str, Expected]:
@@ -57,15 +70,6 @@ def is_closed(graph: Graph, delayed: Sequence[tuple[str, str]], rounds: int) -> 
         )
 
 
-def _table_view(name: str, order: str) -> str:
-    later = f"PARTITION BY who ORDER BY {order} ROWS BETWEEN 1 FOLLOWING AND UNBOUNDED FOLLOWING"
-    return (
-        f"SELECT i.t, e.id, e.who, e.zone, e.t AS changed FROM instants i JOIN (SELECT *, "
-        f"coalesce(min(t) OVER ({later}), {2**62}) AS replaced FROM events WHERE topic = '{name}') e "
-        "ON e.t <= i.t AND i.t < e.replaced WHERE e.id IS NOT NULL"
-    )
-
-
 def _expected(graph: Graph, query: Query, database: DuckDBPyConnection) -> Expected:
     time, condition = {
         "stream": ("t", f"t < {graph.horizon_ms}"),
@@ -85,6 +89,7 @@ def _expected(graph: Graph, query: Query, database: DuckDBPyConnection) -> Expec
         rows=rows,
         optional=Counter() if tolerance.optional is None else rows_of(tolerance.optional),
         unchecked_times=_overtaken_times(graph.events, tolerance.disordered),
+        needs_warning=tolerance.needs_warning,
     )
 
 
@@ -104,6 +109,7 @@ def _loaded(graph: Graph) -> Iterator[DuckDBPyConnection]:
     events = [
         {
             "topic": event.topic,
+            "p": event.partition,
             "n": number,
             "t": event.time,
             "id": None if event.is_tombstone else event.id,

@@ -40,6 +40,8 @@ class Relation:
     """How many operators before it emit rows only when later ones arrive."""
     combines: bool = False
     """Whether a row of the table is computed from several rows."""
+    versions: str | None = None
+    """Of a table whose rows are not combined: its view if the changes of its source are sorted by time."""
     extent: str | None = None
     """The windows of a windowed table."""
     history: str | None = None
@@ -83,8 +85,6 @@ class Drawing:
     """The sources that reach an operator without a grace period, and must therefore be in order."""
     current: set[str] = field(default_factory=set)
     """The relations whose records must all be there before the first query."""
-    rising: set[str] = field(default_factory=set)
-    """The source tables in which the changes of each row must be in order."""
     coupled: list[frozenset[str]] = field(default_factory=list)
     """Sets of relations that one operator compares by time, so that none may be written ahead of the others."""
     delayed: list[tuple[str, str]] = field(default_factory=list)
@@ -132,6 +132,7 @@ def derived(name: str, source: Relation, *others: Relation) -> Relation:
         source=None,
         extent=None,
         history=None,
+        versions=None,
         combines=any(relation.combines for relation in inputs),
         order=None,
         reads=frozenset({name}).union(*(relation.reads for relation in inputs)),

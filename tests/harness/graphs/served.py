@@ -18,7 +18,7 @@ import confluent_kafka
 from harness.clusters import Cluster
 from harness.event_time.brokers import read_all, recent_hour_ms
 from harness.graphs.generator import generate_graph
-from harness.graphs.graph import Graph, Query, Record, Row, differences
+from harness.graphs.graph import OLDER_ROWS, Graph, Query, Record, Row, differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.schedule import Control, Run, Step, Write, draw_schedule
 from harness.processes import descendants, wait_until
@@ -36,10 +36,11 @@ REST_POLLS = 3
 """A graph is at rest when its offsets have stayed the same over so many polls."""
 REST_SECONDS_MAX = 10
 GROUP_PREFIX = "_confluent-ksql-default_query_"
+RECOMPUTE_ADVICE = "RECOMPUTE that query's table"
 WARNED = "graphs with a result that CREATE has warned of"
 INEXACT_WARNINGS = (
     "may have merged its earlier updates",
-    "lacks versions of its rows",
+    "lacks versions of its rows, and the query that has computed it is terminated",
     "computed from sessions or final windows",
     "with a subquery of the same table",
     "can expire too early or too late",
@@ -133,6 +134,8 @@ class Case:
         """The topics of the results that exist so far."""
         self._inexact: set[str] = set()
         """The results that CREATE has warned of, and those behind them."""
+        self._incomplete: set[str] = set()
+        """The same for the warning that advises RECOMPUTE."""
         self._declared: list[Query] = []
         self._is_recomputing = False
 
@@ -143,6 +146,7 @@ class Case:
         try:
             for step in schedule:
                 self._take(step)
+            self._follow_advice()
             self._wait_for_switch()
             self._wait_for_results()
             assert self._offsets(), "the consumer groups have other names"
@@ -190,11 +194,32 @@ class Case:
             self._running = [query["id"] for query in self._queries()]
         elif self._ids[step.query] not in self._running:
             self._running.append(self._ids[step.query])
-        if any(text in warning["message"] for warning in entity["warnings"] for text in INEXACT_WARNINGS):
-            started = self._graph.with_dependants({query.result}) if self._is_recomputing else {query.result}
-            warned = started & {other.result for other in self._graph.queries if other.needs_order}
-            assert warned, entity["warnings"]
-            self._inexact |= self._graph.with_dependants(warned)
+        started = self._graph.with_dependants({query.result}) if self._is_recomputing else {query.result}
+        warned = started & {other.result for other in self._graph.queries if other.needs_order}
+        for results, texts in ((self._inexact, INEXACT_WARNINGS), (self._incomplete, [RECOMPUTE_ADVICE])):
+            if any(text in warning["message"] for warning in entity["warnings"] for text in texts):
+                assert warned, entity["warnings"]
+                results.update(self._graph.with_dependants(warned))
+
+    def _follow_advice(self) -> None:
+        """RECOMPUTE the first tables before the joins that lack versions, unless the graph rules that out."""
+        graph = self._graph
+        incomplete = set(self._incomplete)
+        has_grown = any(source.added_partitions for source in graph.sources)
+        is_refused = has_grown and any("UNION ALL" in query.statement for query in graph.queries)
+        # What is declared over a result's topic would stay on the old one.
+        if is_refused or self._declared or not set(self._ids.values()) <= set(self._running):
+            self._inexact |= incomplete
+            return
+        before = set().union(*(query.reads for query in graph.queries if query.result in incomplete))
+        recomputed: set[str] = set()
+        for index, query in enumerate(graph.queries):
+            if query.kind != "stream" and query.result in before - recomputed:
+                self._run(Run(index, f"RECOMPUTE TABLE {query.result};"))
+                recomputed |= graph.with_dependants({query.result})
+        if incomplete:
+            self._shared.count("graphs that have followed the advice to RECOMPUTE")
+        self._incomplete.clear()
 
     def _write(self, step: Write) -> None:
         """Running queries get the events in their order. Sent together, some would be later than the grace period."""
@@ -259,7 +284,9 @@ class Case:
         deadline = time.monotonic() + SECONDS
         while True:
             self._wait_for_rest()
-            wrong = differences({result: self._rows(result) for result in self._checked()}, self._expected)
+            rows = {result: self._rows(result) for result in self._checked()}
+            has_older_rows = any(OLDER_ROWS in str(query["warnings"]) for query in self._queries())
+            wrong = differences(rows, self._expected, has_older_rows=has_older_rows)
             if not wrong:
                 break
             if time.monotonic() > deadline:
@@ -267,7 +294,7 @@ class Case:
                 raise AssertionError("\n".join([*wrong, *map(str, states)]))
 
     def _checked(self) -> list[str]:
-        return [result for result in self._topics if result not in self._inexact]
+        return [result for result in self._topics if result not in self._inexact | self._incomplete]
 
     def _rows(self, result: str) -> Counter[Row]:
         with self._shared.alive():

@@ -3,20 +3,22 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from functools import partial
 from random import Random
+from typing import NamedTuple
 
 from msgspec.structs import replace
 
 from harness.event_time.inputs import partition_of
 from harness.event_time.simulation import Simulation
-from harness.graphs.graph import Graph, Record, Row
+from harness.graphs.graph import OLDER_ROWS, Graph, Record, Row
 from harness.sql_log import CommandLog
 from ottla.sql.health.history import lacks_versions
 from ottla.sql.health.timing import EARLY_UNMATCHED, timing_warnings
+from ottla.sql.metastore.delays import Delays
 from ottla.sql.metastore.lineage import Lineage
-from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.environment import Environment, ignore
 from ottla.sql.operators.topology import build_query
 from ottla.sql.plan.commands import Query
 from ottla.streams import App
@@ -25,6 +27,14 @@ from ottla.streams.partitioning.placement import Placement
 
 STEP_MS = 600_000
 """How fast the wall clock runs. A few steps exceed the short IDLE."""
+
+
+class Outcome(NamedTuple):
+    rows: dict[str, Counter[Row]]
+    """Of each result that CREATE has not warned of."""
+    late_records: int
+    has_older_rows: bool
+    """Whether a query has warned of them."""
 
 
 def planned(graph: Graph) -> list[Query]:
@@ -44,18 +54,23 @@ def planned(graph: Graph) -> list[Query]:
     return list(log.catalog.queries.values())
 
 
-def builds(queries: Iterable[Query]) -> dict[str, Callable[[App], None]]:
+def builds(
+    queries: Iterable[Query], on_warning: Callable[[str, str], None] = ignore
+) -> dict[str, Callable[[App], None]]:
     """Return for each query the function that builds its topology."""
     queries = list(queries)
     looked_up = Lineage(queries).looked_up_by(*queries)
-    return {query.application: partial(_build, query, keeps_versions=query.id in looked_up) for query in queries}
+    return {
+        query.application: partial(
+            _build, query, Environment(on_warning=on_warning, keeps_versions=query.id in looked_up)
+        )
+        for query in queries
+    }
 
 
-async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]], int]:
-    """Return the rows of each result that CREATE has not warned of, and the number of late records."""
+async def simulate(graph: Graph, random: Random) -> Outcome:
     queries = planned(graph)
-    lineage = Lineage(queries)
-    warned = [own for own, query in zip(graph.queries, queries, strict=True) if _is_inexact(query, lineage)]
+    warned = [own for own, query in zip(graph.queries, queries, strict=True) if _is_inexact(query, queries)]
     assert all(query.needs_order for query in warned), warned
     inexact = graph.with_dependants({query.result for query in warned})
     counts = {source.name: source.partitions + source.added_partitions for source in graph.sources}
@@ -65,8 +80,10 @@ async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]
         for event in graph.events
         if event.key is not None and event.partition != partition_of(event.key, counts[event.topic])
     }
+    warnings: list[str] = []
     applications = {
-        name: partial(_build_for_inputs, build, counts, misplaced) for name, build in builds(queries).items()
+        name: partial(_build_for_inputs, build, counts, misplaced)
+        for name, build in builds(queries, lambda _, message: warnings.append(message)).items()
     }
     simulation = Simulation(applications, counts, graph.events, random, step_ms=STEP_MS if graph.becomes_idle else 0)
     await simulation.run(graph.queries[-1].result, history=graph.history, may_wait=True)
@@ -76,12 +93,12 @@ async def simulate(graph: Graph, random: Random) -> tuple[dict[str, Counter[Row]
             committed = (entry for entry in entries if entry.transaction.state == "committed")
             records[topic] += [Record(partition, entry.key, entry.value, entry.timestamp) for entry in committed]
     rows = {result: graph.rows(result, written) for result, written in records.items()}
-    return rows, simulation.dropped["late"]
+    return Outcome(rows, simulation.dropped["late"], any(OLDER_ROWS in warning for warning in warnings))
 
 
-def _is_inexact(query: Query, lineage: Lineage) -> bool:
+def _is_inexact(query: Query, queries: Sequence[Query]) -> bool:
     """The rows that are emitted as unmatched too early are within the result's tolerance."""
-    warnings = set(timing_warnings(query.plan, lineage))
+    warnings = set(timing_warnings(query.plan, Lineage(queries), Delays(queries, {})))
     return bool(warnings - {EARLY_UNMATCHED})
 
 
@@ -96,5 +113,5 @@ def _build_for_inputs(build: Callable[[App], None], counts: Mapping[str, int], m
     app.topology = with_repartitioned(app.topology, placements)
 
 
-def _build(query: Query, app: App, *, keeps_versions: bool) -> None:
-    build_query(query, app.topology, Environment(keeps_versions=keeps_versions))
+def _build(query: Query, environment: Environment, app: App) -> None:
+    build_query(query, app.topology, environment)

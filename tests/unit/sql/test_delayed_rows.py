@@ -21,9 +21,10 @@ from harness.graphs.simulated import builds
 from harness.sql_log import CommandLog
 from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.operators.topology import topology_of
+from ottla.streams.local import LocalRun
 from ottla.streams.runtime.watermarks.discovery import KnownWriters
 from ottla.streams.stores import MemoryBackend, Store
-from ottla.streams.task import Input, Task
+from ottla.streams.task import Input, Output, Task
 
 pytestmark = pytest.mark.slow
 
@@ -228,6 +229,20 @@ async def test_rows_are_numbered_in_the_order_of_time_behind_an_outer_join(run: 
     rows = pairs_of(events)
     expected = [(row.id, sum(other.zone == row.zone for other in rows[:end])) for end, row in enumerate(rows, 1)]
     assert await run.joined(f"{PAIRS} CREATE STREAM x AS {numbered};", events) == expected
+
+
+def test_live_rows_are_numbered_in_the_order_of_time_behind_over_with_other_partitions() -> None:
+    sums = "SELECT k, id, zone, SUM(id) OVER (PARTITION BY k ORDER BY ROWTIME GRACE PERIOD 0 SECONDS) AS total FROM s"
+    numbered = f"SELECT k, id, total, ROW_NUMBER() OVER (PARTITION BY zone) AS n FROM ({sums})"
+    (query,) = CommandLog(f"{SOURCES} CREATE STREAM x AS {numbered};").catalog.queries.values()
+    outputs: list[Output] = []
+    local = LocalRun(topology_of(query, "app"), PARTITIONS, outputs.append)
+    # The first row waits in its task while the other task goes on.
+    for number, owner in enumerate(("ada", "cem", "cem", "cem", "ada", "cem", "ada"), 1):
+        each = event("S", number, owner, "eli", START_MS + 10 * number)
+        local.send("S", each.key, each.value, each.time)
+    rows = [json.loads(value or b"") for output in outputs for value in output.values]
+    assert [(row["ID"], row["N"]) for row in rows][:4] == [(1, 1), (2, 2), (3, 3), (4, 4)]
 
 
 async def test_aggregates_by_offset_take_the_rows_of_a_terminated_query_in_the_order_of_time(run: Run) -> None:

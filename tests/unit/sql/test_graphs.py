@@ -35,10 +35,13 @@ async def faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     simulation.set_small_limits(random, monkeypatch)
     monkeypatch.setattr(topology, "UNCOALESCED_RECORDS", 0)
     graph = generate_graph(seed, RECORDS)
-    actual, late = await simulate(graph, random)
-    found = differences(actual, expected_rows(graph))
-    if late:
-        found.append(f"{late} late records")
+    outcome = await simulate(graph, random)
+    found = differences(outcome.rows, expected_rows(graph), has_older_rows=outcome.has_older_rows)
+    if outcome.late_records:
+        found.append(f"{outcome.late_records} late records")
+    is_exact = len(outcome.rows) == len(graph.results)
+    if outcome.has_older_rows and is_exact and not any(source.disorder_ms for source in graph.sources):
+        found.append("a warning of older rows, but the input is in order")
     return [*found, str(graph)] if found else []
 
 

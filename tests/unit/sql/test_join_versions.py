@@ -230,9 +230,9 @@ def test_the_last_change_of_a_table_that_a_join_computes_is_current_whatever_its
     assert [session.decoded(output).value for output in session.outputs] == [[1], [2]]
 
 
-def test_a_table_that_a_join_has_computed_is_ordered_by_offset_until_it_is_dropped() -> None:
+def test_a_table_that_a_join_has_computed_is_ordered_by_offset_until_its_topic_is_deleted() -> None:
     log = CommandLog(f"{SOURCES} CREATE TABLE j AS SELECT a.k AS k, b.id AS id FROM t a JOIN t b ON a.k = b.k;")
-    log.run("TERMINATE ALL;")
+    log.run("DROP TABLE j; CREATE TABLE j (k STRING PRIMARY KEY, id BIGINT) WITH (FORMAT='JSON');")
     assert log.catalog.combines_rows("J")
     log.run("DROP TABLE j DELETE TOPIC; CREATE TABLE j (k STRING PRIMARY KEY, id BIGINT) WITH (FORMAT='JSON');")
     assert not log.catalog.combines_rows("J")
@@ -264,23 +264,6 @@ def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: s
             run.send("s", key, b'{"id": %d}' % time, time)
         by_zone, by_key = ([value for output in written for value in output.values] for written in outputs)
         assert by_zone == by_key
-
-
-@pytest.mark.parametrize("is_subquery", [True, False])
-def test_a_joined_aggregation_warns_of_a_row_that_is_older_than_its_group(is_subquery: bool) -> None:
-    total = "SELECT k, SUM(id) AS id FROM r GROUP BY k"
-    statement = f"STREAM o AS {BY_KEY.replace('JOIN t', f'JOIN ({total})')}" if is_subquery else f"TABLE o AS {total}"
-    (query,) = CommandLog(f"{SOURCES} {ROWS} CREATE {statement};").catalog.queries.values()
-    warnings: list[str] = []
-    topology = Topology("join")
-    environment = Environment(on_warning=lambda _, message: warnings.append(message), keeps_versions=not is_subquery)
-    build_query(query, topology, environment)
-    run = LocalRun(topology, 1, lambda _: None)
-    for key, timestamp in ((b"a", 20), (b"b", 10), (b"a", 20)):
-        run.send("r", key, b'{"id": 1}', timestamp)
-    assert not warnings
-    run.send("r", b"a", b'{"id": 1}', 19)
-    assert "use OVER with a GRACE PERIOD" in warnings[0]
 
 
 def test_over_gives_an_event_the_total_of_rows_that_are_out_of_order() -> None:

@@ -5,8 +5,18 @@ from __future__ import annotations
 import pytest
 
 from harness.sql_log import CommandLog
-from ottla.sql.health.timing import BACKDATED_WINDOWS, CYCLIC_TABLE, DELAYED_EXPIRY, EARLY_UNMATCHED, timing_warnings
+from ottla.sql.health.history import outdated_readers
+from ottla.sql.health.timing import (
+    BACKDATED_WINDOWS,
+    CYCLIC_TABLE,
+    DELAYED_CHANGES,
+    DELAYED_EXPIRY,
+    EARLY_UNMATCHED,
+    OVERTAKEN_TABLE,
+    timing_warnings,
+)
 from ottla.sql.metastore.lineage import Lineage
+from ottla.sql.plan.steps import JOIN_GRACE
 
 SOURCES = """
     CREATE STREAM s (k STRING KEY, v STRING) WITH (FORMAT='JSON');
@@ -23,6 +33,15 @@ OWN_COUNTS = f"""
     CREATE TABLE counts AS {COUNTS};
     CREATE TABLE counted AS SELECT t.k AS k, n FROM t JOIN {{}} c ON t.k = c.k;
     CREATE STREAM x AS SELECT s.k, n FROM s JOIN counted ON s.k = counted.k;"""
+LISTS = """
+    CREATE TABLE counts AS SELECT k, COUNT(*) AS n FROM {} GROUP BY k;
+    CREATE TABLE x AS SELECT n, {}(n) FROM counts GROUP BY n;"""
+EARLY_READERS = """
+    CREATE TABLE d (k STRING PRIMARY KEY, v STRING) WITH (KAFKA_TOPIC='later', FORMAT='JSON');
+    CREATE TABLE copied AS SELECT * FROM d;
+    CREATE STREAM x AS SELECT s.k, c.v FROM s JOIN copied c ON s.k = c.k;
+    CREATE TABLE y AS SELECT k, LATEST_BY_OFFSET(w) FROM r GROUP BY k;"""
+WRITER = "CREATE TABLE w WITH (KAFKA_TOPIC='later') AS "
 
 
 @pytest.mark.parametrize(
@@ -41,10 +60,43 @@ OWN_COUNTS = f"""
         ("CREATE TABLE x WITH (TTL='1 HOUR') AS SELECT k, COUNT(*) FROM pairs GROUP BY k;", [DELAYED_EXPIRY]),
         ("CREATE TABLE x WITH (TTL='1 HOUR') AS SELECT k, COUNT(*) FROM s GROUP BY k;", []),
         ("CREATE TABLE x AS SELECT k, COUNT(*) FROM pairs WINDOW SESSION (1 HOUR) GROUP BY k;", []),
+        (LISTS.format("pairs", "COLLECT_LIST"), [DELAYED_CHANGES]),
+        (LISTS.format("pairs", "SUM"), []),
+        (LISTS.format("s", "COLLECT_LIST"), []),
     ],
 )
 def test_a_statement_warns_unless_it_takes_the_advice(statements: str, warnings: list[str]) -> None:
     catalog = CommandLog(f"{SOURCES} {statements}").catalog
     query = catalog.query_of("X")
     assert query is not None
-    assert timing_warnings(query.plan, Lineage(catalog.queries.values())) == warnings
+    assert timing_warnings(query.plan, Lineage(catalog.queries.values()), catalog.delays()) == warnings
+
+
+@pytest.mark.parametrize(("source", "grace_ms", "warns"), [("pairs", 0, True), ("pairs", 1, False), ("r", 0, False)])
+def test_a_join_warns_if_its_events_do_not_wait_for_a_delayed_table(source: str, grace_ms: int, warns: bool) -> None:
+    log = CommandLog(SOURCES)
+    table = f"SELECT k, COUNT(*) AS n FROM {source} GROUP BY k"
+    statement = f"CREATE STREAM x AS SELECT s.k, n FROM s JOIN ({table}) c ON s.k = c.k;"
+    (query,) = log.run(statement, {JOIN_GRACE: str(grace_ms)}).change.started
+    warnings = timing_warnings(query.plan, Lineage(log.catalog.queries.values()), log.catalog.delays())
+    assert warnings == [OVERTAKEN_TABLE] * warns
+
+
+@pytest.mark.parametrize(
+    ("statement", "outdated"),
+    [
+        (f"{WRITER} SELECT * FROM t;", []),
+        (f"{WRITER} SELECT a.k AS k, b.v AS v FROM t a JOIN t b ON a.k = b.k;", ["X"]),
+        (f"{WRITER} SELECT k, MAX(v) AS v FROM pairs GROUP BY k;", ["X"]),
+        ("INSERT INTO r SELECT k, v AS w FROM s;", []),
+        ("INSERT INTO r SELECT k, v AS w FROM pairs;", ["Y"]),
+    ],
+)
+def test_a_new_writer_names_the_older_queries_that_need_another_plan(statement: str, outdated: list[str]) -> None:
+    log = CommandLog(SOURCES + EARLY_READERS)
+    started = log.run(statement).change.started
+    assert outdated_readers(started, log.catalog) == outdated
+    for name in outdated:
+        log.run(f"RECOMPUTE {log.catalog.find(name).kind} {name};")
+        del log.catalog.queries[log.catalog.definitions[name].query_id or ""]  # Only the new query is left to assess.
+        assert outdated_readers(started, log.catalog) == []

@@ -45,6 +45,8 @@ FIELDS: Final = {
         "skipped",
         "revision",
         "rewrite",
+        "marked",
+        "disorder",
     ),
     Scope.PROGRESS: (
         "stream-time",
@@ -54,6 +56,7 @@ FIELDS: Final = {
         "loaded-until",
         "newest",
         "newest-record",
+        "highest",
         "event-time",
         "holds",
         "held-from",

@@ -3,6 +3,7 @@
 from collections import Counter
 from typing import Final
 
+from ottla.sql.metastore.delays import Delays
 from ottla.sql.metastore.lineage import Lineage, table_lookups
 from ottla.sql.plan import steps
 
@@ -23,9 +24,17 @@ DELAYED_EXPIRY: Final = (
     "this table has a TTL, and gets rows after newer ones from an outer join, final windows or OVER, so an aggregate "
     "can expire too early or too late. To end an aggregate after a gap in event time, use a SESSION window"
 )
+OVERTAKEN_TABLE: Final = (
+    f"a table of this join gets its changes after newer events, and with {steps.JOIN_GRACE}=0 the events do not wait "
+    "for them, so they can meet outdated rows. Remove that property"
+)
+DELAYED_CHANGES: Final = (
+    "an aggregate that depends on the order of rows gets the changes of a table as they arrive, and some are delayed, "
+    "so its order can differ between runs. Sort the list with ARRAY_SORT, or aggregate the stream before that table"
+)
 
 
-def timing_warnings(plan: steps.Plan, lineage: Lineage) -> list[str]:
+def timing_warnings(plan: steps.Plan, lineage: Lineage, delays: Delays) -> list[str]:
     """Return the warnings about a new query."""
     own = list(steps.walk(plan.root))
     tables = [step for join in table_lookups(plan) if not join.current for step in lineage.steps_before(join.right)]
@@ -39,6 +48,10 @@ def timing_warnings(plan: steps.Plan, lineage: Lineage) -> list[str]:
         warnings.append(CYCLIC_TABLE)
     if any(_delays_events(step) for aggregate in expiring for step in lineage.steps_before(aggregate)):
         warnings.append(DELAYED_EXPIRY)
+    if any(map(delays.overtakes_table, own)):
+        warnings.append(OVERTAKEN_TABLE)
+    if any(map(delays.takes_rows_as_they_arrive, own)):
+        warnings.append(DELAYED_CHANGES)
     return warnings
 
 

@@ -6,10 +6,11 @@ from msgspec.structs import replace
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError, quoting
 from ottla.sql.metastore.delays import Delays
+from ottla.sql.metastore.lineage import Lineage
 from ottla.sql.plan.commands import Change, Definition, Query, Recomputation
 from ottla.sql.plan.relation import Relation
 from ottla.sql.plan.selection import Selection
-from ottla.sql.plan.steps import combines_rows
+from ottla.sql.plan.steps import Plan, combines_rows
 
 
 class Hidden(Struct, frozen=True, kw_only=True):
@@ -24,7 +25,7 @@ class Hidden(Struct, frozen=True, kw_only=True):
 
 
 class Catalog:
-    """``apply`` is the only mutator."""
+    """``apply`` and ``forget_topic`` are the only mutators."""
 
     def __init__(self) -> None:
         self.definitions: dict[str, Definition] = {}
@@ -34,7 +35,7 @@ class Catalog:
         self.past_flows: set[tuple[str, str]] = set()
         """Each topic that a terminated query has read, with the topic that it has written."""
         self.combined_topics: set[str] = set()
-        """The topics of the tables for which ``combines_rows`` holds. They outlast their queries."""
+        """The topics of the tables for which ``combines_rows`` holds. Only DELETE TOPIC ends that."""
         self.past_results: dict[str, bool] = {}
         """The topics that may still have such results, each with whether it has all versions of their rows."""
         self.paused: set[str] = set()
@@ -109,6 +110,12 @@ class Catalog:
         """Return what delays the rows of each topic, also in hidden queries."""
         return Delays((*self.queries.values(), *self.hidden.queries.values()), self.past_results)
 
+    def planned(self, plan: Plan, name: str) -> Plan:
+        """Return the plan of a new query for ``name``, with what it needs to take the rows of its sources in order."""
+        unordered = Lineage((*self.queries.values(), *self.hidden.queries.values())).unordered_topics(plan)
+        unordered = tuple(topic for topic in unordered if topic not in self.combined_topics)
+        return replace(self.delays().planned(plan, name), unordered_topics=unordered)
+
     def final_tables(self) -> set[str]:
         """Return the names of the tables that a query with EMIT FINAL writes."""
         windowed = (name for name, definition in self.definitions.items() if definition.relation.window is not None)
@@ -172,7 +179,7 @@ class Catalog:
         if change.query is not None:
             self._start(change.query, properties)
         if change.dropped is not None:
-            self._drop(change.dropped)
+            self.definitions.pop(change.dropped, None)
         for query_id in change.terminated:
             self._terminate(query_id)
         self.paused.update(change.paused)
@@ -182,6 +189,11 @@ class Catalog:
                 self.types.pop(name, None)
             else:
                 self.types[name] = data_type
+
+    def forget_topic(self, topic: str) -> None:
+        """Take note that a topic is deleted, so that its name may be used again."""
+        self.past_results.pop(topic, None)
+        self.combined_topics.discard(topic)
 
     def _start(self, query: Query, properties: dict[str, str] | None) -> None:
         running = self.queries.get(query.id)
@@ -194,15 +206,15 @@ class Catalog:
             self.replaced_topics.discard(query.sink.topic)
             plan = query.plan
             if plan.is_table and (combines_rows(plan.root) or plan.sources[0].topic in self.combined_topics):
-                self.combined_topics.add(query.sink.topic)
+                self._add_combined(query.sink.topic)
 
-    def _drop(self, name: str) -> None:
-        if (dropped := self.definitions.pop(name, None)) is None:
+    def _add_combined(self, topic: str) -> None:
+        if topic in self.combined_topics:
             return
-        topic = dropped.relation.topic
-        # Unless another table remains over it, the topic may be deleted, and its name be used again.
-        if topic in self.combined_topics and all(known.relation.topic != topic for known in self.definitions.values()):
-            self.combined_topics.remove(topic)
+        self.combined_topics.add(topic)
+        for reader in self.queries.values():  # They may be older than the topic's writer.
+            if reader.sink is not None and reader.plan.is_table and reader.plan.sources[0].topic == topic:
+                self._add_combined(reader.sink.topic)
 
     def _terminate(self, query_id: str) -> None:
         if (query := self.queries.pop(query_id, None)) is not None:

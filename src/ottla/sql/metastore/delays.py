@@ -38,6 +38,19 @@ class Delays:
             versions = "always" if self._lineage.is_looked_up(name) else "on demand"
         return replace(plan, root=self._planned(plan.root, versions))
 
+    def takes_rows_as_they_arrive(self, step: steps.Step) -> bool:
+        """Return True if the result of a step depends on the order of a table's changes, and some are delayed."""
+        if isinstance(step, steps.Aggregate) and steps.is_table(step.input) and step.buffer is None:
+            is_ordered = any(accumulator_of(call).depends_on_order for call in step.calls)
+            return is_ordered and self._is_delayed(step.input)
+        return False
+
+    def overtakes_table(self, step: steps.Step) -> bool:
+        """Return True for a stream-table join whose events do not wait for the delayed changes of its table."""
+        if not isinstance(step, steps.Join) or not steps.is_table_lookup(step):
+            return False
+        return not step.current and not step.grace_ms and self._must_wait(step)
+
     def lacks_versions(self, table: steps.Step) -> bool:
         """Return True if delays keep some versions of a table from being computed, even while it is joined."""
         return any(map(self._loses_versions, self._before(table, _table_inputs)))
@@ -70,7 +83,7 @@ class Delays:
                 step = replace(step, by_time=True, partial=False)
             if step.window is not None and versions == "on demand":
                 versions = "never"  # Windows are common behind a delay, and streams are hardly ever joined with them.
-        if needs_order and any(map(self._swaps_rows, self._before(step.input, _row_inputs))):
+        if needs_order:
             versions = "always"
         if versions == "never":
             return step
@@ -89,7 +102,9 @@ class Delays:
         if steps.is_table_lookup(join):
             table = self._planned(join.right, "never" if join.current else "always")
             join = replace(join, left=self._planned(join.left, "never"), right=table)
-            return replace(join, buffer=steps.Buffer(name=f"{join.name}-order")) if self._must_wait(join) else join
+            # Without versions, events that wait would meet newer rows.
+            waits = (join.current or join.grace_ms > 0) and self._must_wait(join)
+            return replace(join, buffer=steps.Buffer(name=f"{join.name}-order")) if waits else join
         if versions != "always" or join.within is not None:
             return _with_inputs(join, lambda side: self._planned(side, "never"))
         has_windows = any(source.window is not None for source in steps.relations_of(join.left))
@@ -106,15 +121,10 @@ class Delays:
         before = list(self._before(lookup.right, _row_inputs))
         if lookup.current:  # The order of a finished table does not matter.
             return any(_delays_rows(step) or _is_cyclic(step) for step in before)
-        # Without versions, events that wait would meet newer rows.
-        return lookup.grace_ms > 0 and (self._is_delayed(lookup.right) or any(map(_is_cyclic, before)))
+        return self._is_delayed(lookup.right) or any(map(_is_cyclic, before))
 
     def _is_delayed(self, rows: steps.Step) -> bool:
         return any(_delays_rows(step) or self._is_past(step) for step in self._before(rows, _row_inputs))
-
-    def _swaps_rows(self, step: steps.Step) -> bool:
-        """Unlike final windows and OVER, these do not even keep the rows of one key in order."""
-        return (isinstance(step, steps.Join) and _delays_rows(step)) or self._is_past(step)
 
     def _is_past(self, step: steps.Step) -> bool:
         return isinstance(step, steps.Scan) and step.relation.topic in self._past_results
@@ -155,7 +165,7 @@ def planned_like(plan: steps.Plan, running: steps.Plan) -> steps.Plan:
             choices["partial"] = False
         return replace(step, **choices)
 
-    return replace(plan, root=copied(plan.root))
+    return replace(plan, root=copied(plan.root), unordered_topics=running.unordered_topics)
 
 
 def _identity(step: steps.Step) -> tuple[type, str | None]:

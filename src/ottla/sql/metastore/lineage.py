@@ -26,9 +26,13 @@ class Lineage:
         return [query for query in found.values() if query.plan is not plan]
 
     def looked_up_by(self, *queries: Query) -> dict[str, Query]:
-        """Return by id the queries that must be told to write every version for the stream-table joins of these."""
+        """Return by id the queries that must be told of the stream-table joins of these.
+
+        They write every version from then on, and warn of those that they could not compute.
+        """
         found = self._reaching(topic for query in queries for topic in looked_up_topics(query.plan)).values()
-        return {query.id: query for query in found if query.plan.merges_updates or query.plan.sorts_on_demand}
+        tables = (query for query in found if query.plan.is_table or query.plan.merges_updates)
+        return {query.id: query for query in tables if steps.computes_rows(query.plan.root)}
 
     def is_looked_up(self, name: str) -> bool:
         """Return True if a stream-table join depends on the versions of the result with this name."""
@@ -44,6 +48,13 @@ class Lineage:
 
     def topics_before(self, step: steps.Step) -> set[str]:
         return {part.relation.topic for part in self.steps_before(step) if isinstance(part, steps.Scan)}
+
+    def unordered_topics(self, plan: steps.Plan) -> tuple[str, ...]:
+        """Return the topics of the tables in a plan that producers write, or that queries only copy or filter."""
+        scans = (step for step in steps.walk(plan.root) if isinstance(step, steps.Scan))
+        tables = (scan for scan in scans if scan.relation.kind == "TABLE" and scan.relation.window is None)
+        unordered = (scan for scan in tables if not any(map(steps.computes_rows, self.steps_before(scan))))
+        return tuple(dict.fromkeys(scan.relation.topic for scan in unordered))
 
     def _reaching(self, topics: Iterable[str]) -> dict[str, Query]:
         found: dict[str, Query] = {}

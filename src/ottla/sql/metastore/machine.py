@@ -136,7 +136,7 @@ class Metastore:
                 key = msgspec.json.decode(record.key, type=str)
                 self.catalog.apply(change, command.user, restricted=command.restricted, properties=command.properties)
                 if command.deleted_topic is not None:
-                    self.catalog.past_results.pop(command.deleted_topic, None)
+                    self.catalog.forget_topic(command.deleted_topic)
                 self._record(key, change, command.user)
         except Exception as error:
             reason = f"command {offset} ({command.statement[:200]}) cannot be replayed: {error}"

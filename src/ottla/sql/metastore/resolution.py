@@ -143,6 +143,8 @@ def _create_source(statement: nodes.CreateSource, request: Request, catalog: Cat
     if relation.read_only and relation.kind == "TABLE":
         everything = ast.Select(items=(ast.SelectItem(ast.Star()),), source=ast.SourceRef(relation.name, relation.name))
         plan = plan_query(everything, lambda _: relation, Options(persistent=True))
+        if request.dialect is Dialect.KSQL:
+            plan = catalog.planned(plan, relation.name)
         query = _new_query("CST", relation.name, number, request, plan)
     definition = Definition(relation=relation, text=request.parsed.text, query_id=None if query is None else query.id)
     return Change(message=f"{statement.kind.capitalize()} created", definition=definition, query=query)
@@ -160,7 +162,7 @@ def _create_as(statement: nodes.CreateAs, request: Request, catalog: Catalog, nu
     _check_late_topic(plan, sink)
     if request.dialect is Dialect.KSQL:
         check_writer_schemas(sink)
-        plan = catalog.delays().planned(plan, sink.name)
+        plan = catalog.planned(plan, sink.name)
     query = _new_query("CSAS" if sink.kind == "STREAM" else "CTAS", sink.name, number, request, plan)
     query = replace(query, sink=sink, replicas=topic_options(statement.options).replicas)
     if replaced is not None:
@@ -201,7 +203,7 @@ def _insert_select(statement: nodes.InsertSelect, request: Request, catalog: Cat
     plan = plan_into(sink, _plan(statement, request, catalog))
     _check_late_topic(plan, sink)
     if request.dialect is Dialect.KSQL:
-        plan = catalog.delays().planned(plan, sink.name)
+        plan = catalog.planned(plan, sink.name)
     query = replace(_new_query("INSERTQUERY", None, number, request, plan), sink=sink)
     if (chosen := text_option(statement.options, "QUERY_ID")) is not None:
         query_id = chosen.upper()

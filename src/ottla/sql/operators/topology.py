@@ -4,14 +4,14 @@ Stateless steps add no node: they join the chain that waits behind the last stat
 generated function when the next stateful step, or the result, needs its records.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.formats.serdes import Serde
+from ottla.formats.serdes import BYTES, Serde
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.codegen.overflow import FailOnOverflow, WarnOnOverflow
 from ottla.sql.formats.internal import INTERNAL, row_serde
@@ -24,12 +24,15 @@ from ottla.sql.operators.keys import internal_key
 from ottla.sql.operators.partial_loop import PartialLoops
 from ottla.sql.operators.partials import UNCOALESCED_RECORDS, PartialAggregate, Partials
 from ottla.sql.operators.rewrite import Revisions, RewriteRows
+from ottla.sql.operators.unordered.disorder import Watch, WatchOrder, watches_of
+from ottla.sql.operators.unordered.origins import merge_partitions
+from ottla.sql.operators.unordered.rejections import STILL_REJECTED, CompleteVersions
 from ottla.sql.plan import ir, steps
 from ottla.sql.plan.commands import Query
 from ottla.sql.plan.selection import core_of
 from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream, Table
-from ottla.streams.dsl.flow import add_history
+from ottla.streams.dsl.flow import add_history, key_value_store
 from ottla.streams.dsl.stream_joins import JoinWindow, add_stream_join, add_table_lookup
 from ottla.streams.event_time.sorting import Kind, Sort, SortBuffer, unsorted
 from ottla.streams.joins.kind import JoinKind
@@ -38,16 +41,16 @@ from ottla.streams.operators.context import Context
 from ottla.streams.operators.stateless import transform
 from ottla.streams.operators.table_lookup import JoinWarnings, backdate
 from ottla.streams.runtime.settings import TASK_IDLE
-from ottla.streams.topology import Topology, walk
+from ottla.streams.topology import Node, Topology, walk
 from ottla.streams.windows.definitions import Session
 
 _JOIN_KINDS = {"INNER": JoinKind.INNER, "LEFT": JoinKind.LEFT, "RIGHT": JoinKind.LEFT, "FULL": JoinKind.OUTER}
 _OLDER_ROWS = (
-    "rows have reached an aggregation after newer rows of their group, so events that are joined with it may have "
-    "missed them. For exact totals, merge the events and the rows with UNION ALL, and use OVER with a GRACE PERIOD"
+    "rows have reached an aggregation, a join or a top-N after newer rows with their key, so events that are joined "
+    "with its table may have missed them. If its sources are in order, RECOMPUTE the table. Otherwise, for exact "
+    "totals, merge the events and the rows with UNION ALL, and use OVER with a GRACE PERIOD"
 )
-_UNCHANGED = object()
-"""Stands for a change of a table's record that is none of the result."""
+_Ordered = steps.Materialize | steps.Aggregate | steps.Join | steps.Rank | steps.Analytic | steps.Over
 
 
 class Materialization(Struct, frozen=True):
@@ -83,7 +86,7 @@ def build_query(query: Query, topology: Topology, environment: Environment) -> B
     is_joined = environment.keeps_versions
     if query.plan.coalesce and not query.plan.merges_updates:
         environment = replace(environment, keeps_versions=True)
-    built = build(query.plan, topology, environment, is_joined=is_joined)
+    built = build(query.plan, topology, environment, is_stored=query.sink is not None, is_joined=is_joined)
     if int(query.settings.get(TASK_IDLE.name, 0)) > 0:
         # An active table never counts as caught up then, so events would wait until it is a grace period ahead.
         for node in walk(topology.sources):
@@ -100,16 +103,19 @@ def topology_of(query: Query, application_id: str) -> Topology:
     return topology
 
 
-def build(plan: steps.Plan, topology: Topology, environment: Environment, *, is_joined: bool = False) -> Built:
+def build(
+    plan: steps.Plan, topology: Topology, environment: Environment, *, is_stored: bool = False, is_joined: bool = False
+) -> Built:
     """Add the nodes of a plan to a topology. Raises ``SqlError`` for columns that their format cannot hold.
 
-    ``is_joined``: another query joins a stream with its table.
+    ``is_stored``: its result goes to a topic. ``is_joined``: another query joins a stream with its table.
     """
     if plan.fails_on_overflow:
         environment = replace(environment, on_error=FailOnOverflow(partial(_report_with_warning, environment)))
     else:
         environment = replace(environment, on_error=WarnOnOverflow(environment.on_error, environment.on_warning))
-    builder = _Builder(topology, environment, is_joined=is_joined)
+    watches = watches_of(plan, is_stored=is_stored, is_joined=is_joined)
+    builder = _Builder(plan, topology, environment, watches, is_joined=is_joined)
     flow = builder.flow(plan.root)
     if isinstance(flow.records, Stream):
         return Built(builder.stream(flow), endings=builder.endings)
@@ -117,7 +123,7 @@ def build(plan: steps.Plan, topology: Topology, environment: Environment, *, is_
     current = row_of(flow.chain, environment.on_error)
     materialization = Materialization(flow.records.store.name, current, is_windowed=plan.window is not None)
     coalesce = plan.coalesce and not environment.keeps_versions
-    changes = builder.changes(flow, plan.root, coalesce=coalesce)
+    changes = builder.changes(flow, plan.root, coalesce=coalesce, is_result=is_stored)
     if plan.is_final:  # Its readers take each record for another window.
         return Built(changes, materialization)
     earlier = environment.earlier_selections
@@ -136,10 +142,22 @@ def _report_with_warning(environment: Environment, reason: str) -> None:
 
 
 class _Builder:
-    def __init__(self, topology: Topology, environment: Environment, *, is_joined: bool) -> None:
+    def __init__(
+        self,
+        plan: steps.Plan,
+        topology: Topology,
+        environment: Environment,
+        watches: Mapping[int, Watch],
+        *,
+        is_joined: bool,
+    ) -> None:
         self._topology = topology
-        self._looked_up: set[int] = set()
-        """The ids of the steps that compute a table which a stream is joined with as of its times."""
+        self._unordered_topics = plan.unordered_topics
+        self._watches = watches
+        joins = (step for step in steps.walk(plan.root) if isinstance(step, steps.Join))
+        tables = (join.right for join in joins if join.grace_ms)
+        self._versioned = {id(step) for table in tables if _is_read_directly(table) for step in steps.walk(table)}
+        """The ids of the steps that pass a topic to a join which orders its changes by their timestamps."""
         self._is_joined = is_joined
         self._buffers: dict[str, SortBuffer] = {}
         self._environment = environment
@@ -157,16 +175,15 @@ class _Builder:
             case steps.Repartition():
                 flow = self.flow(step.input)
                 stream = self.stream(flow, internal_key(step.key), row_serde(step.topic.row_names))
+                if self._merges_partitions(step):
+                    stream = self._merged(stream, step, step.topic.name, rows=None)
                 if step.backdated:
                     node = stream.node.then("backdate", transform(backdate))
                     node.needs_partitioned_keys = True  # Without timestamps, only a task can order a key's changes.
                     stream = Stream(self._topology, node, stream.key_serde, stream.value_serde)
                 return _rows(stream.repartition(name=step.topic.name), flow.width, step.key)
             case steps.Materialize():
-                flow = self.flow(step.input)
-                stream = self.stream(flow, internal_key(step.key), row_serde(step.store.row_names))
-                stream = toast.restore_toast_values(self._sorted(stream, step.buffer, "rows"), step)
-                return _rows(stream.to_table(name=step.store.name, ttl=step.ttl_ms), flow.width, step.key)
+                return self._materialize(step)
             case steps.Aggregate():
                 return self._aggregate(step)
             case steps.Join():
@@ -180,7 +197,7 @@ class _Builder:
             case _:
                 return self._extension(step)
 
-    def changes(self, flow: _Flow, step: steps.Step, *, coalesce: bool) -> Stream[Any, Any]:
+    def changes(self, flow: _Flow, step: steps.Step, *, coalesce: bool, is_result: bool = False) -> Stream[Any, Any]:
         """Return the changes of the rows of a step that yields a table."""
         table = flow.records
         assert isinstance(table, Table)
@@ -195,9 +212,17 @@ class _Builder:
             # Only a row that was in the result gets a tombstone. Its failures were reported when it was current.
             table.view.require_old_values()
             previous = row_of(flow.chain, ignore)
+        is_unordered = not steps.computes_rows(step) and self._is_unordered(step)
+        completes_versions = is_unordered and bool(flow.chain.filters)
         if coalesce and table.emit == "coalesced" and not is_final:
             node = node.then("coalesce", partial(Coalesce, table.key_serde, after_records=UNCOALESCED_RECORDS))
-        node = node.then("select", transform(_table_changes, current, previous, not is_final))
+        node = node.then("select", transform(_table_changes, current, previous, not is_final, completes_versions))
+        # A replacement may add a filter to the result, and keeps the stores.
+        if completes_versions or (is_unordered and is_result):
+            assert table.store is not None
+            rejections = key_value_store(self._topology, f"{table.store.name}-rejections", table.key_serde, BYTES)
+            node = node.then("complete versions", partial(CompleteVersions, rejections), writes=[rejections])
+            node.build = node.build if completes_versions else None
         return Stream(self._topology, node, table.key_serde, INTERNAL)
 
     def stream(self, flow: _Flow, key: Serde | None = None, value: Serde = INTERNAL) -> Stream[Any, Any]:
@@ -207,6 +232,50 @@ class _Builder:
             node = node.then("select", transform(batch_function(flow.chain, self._on_error)))
         return Stream(self._topology, node, key or flow.records.key_serde, value)
 
+    def _materialize(self, step: steps.Materialize) -> _Flow:
+        flow = self.flow(step.input)
+        name = step.store.name
+        stream = self.stream(flow, internal_key(step.key), row_serde(step.store.row_names))
+        merges_partitions = self._merges_partitions(step)
+        if merges_partitions and step.buffer is not None:  # The buffer keeps no positions.
+            stream = self._merged(stream, step, name, rows=None)
+        stream = toast.restore_toast_values(self._ordered(stream, step, "rows"), step)
+        if merges_partitions and step.buffer is None:
+            stream = self._merged(stream, step, name, rows=name)
+        return _rows(stream.to_table(name=name, ttl=step.ttl_ms), flow.width, step.key)
+
+    def _is_unordered(self, step: steps.Step) -> bool:
+        return all(relation.topic in self._unordered_topics for relation in steps.relations_of(step))
+
+    def _merges_partitions(self, step: steps.Repartition | steps.Materialize) -> bool:
+        """Return True if a step is the first to rely on one task having all changes of a key in a table's topic."""
+        is_first = all(isinstance(part, steps.Scan | steps.Rekey) for part in steps.walk(step.input))
+        return is_first and self._is_unordered(step) and id(step) not in self._versioned
+
+    def _merged(self, changes: Stream[Any, Any], step: steps.Step, name: str, *, rows: str | None) -> Stream[Any, Any]:
+        undated = any(relation.timestamp_column is not None for relation in steps.relations_of(step))
+        if rows is None and (watch := self._watches.get(id(step))) is not None:  # No later one sees what is left out.
+            node = self._watch(changes.node, changes.key_serde, replace(watch, name=f"{name}-origins"))
+            changes = Stream(self._topology, node, changes.key_serde, changes.value_serde)
+        return merge_partitions(changes, name, rows=rows, has_undated_deletions=undated)
+
+    def _order(self, step: _Ordered) -> Sort:
+        """Return what sorts the input of a step if it has a buffer, and notices the disorder that remains."""
+        sort = self._sort(step.buffer)
+        if (watch := self._watches.get(id(step))) is None:
+            return sort
+        return lambda records, key, value, kind: self._watch(sort(records, key, value, kind), key, watch)
+
+    def _ordered(self, stream: Stream[Any, Any], step: _Ordered, kind: Kind) -> Stream[Any, Any]:
+        node = self._order(step)(stream.node, stream.key_serde, stream.value_serde, kind)
+        return Stream(self._topology, node, stream.key_serde, stream.value_serde)
+
+    def _watch(self, records: Node, key: Serde, watch: Watch) -> Node:
+        report = partial(self._environment.on_warning if watch.is_joined else ignore, _OLDER_ROWS, _OLDER_ROWS)
+        node = records.then("watch order", partial(WatchOrder, watch.name, key, report))
+        node.is_stateless = True
+        return node
+
     def _sort(self, buffer: steps.Buffer | None) -> Sort:
         if buffer is None:
             return unsorted
@@ -214,10 +283,6 @@ class _Builder:
             sorts = self._is_joined or not buffer.on_demand
             self._buffers[buffer.name] = SortBuffer(buffer.name, self._topology, sorts=sorts)
         return self._buffers[buffer.name].add
-
-    def _sorted(self, stream: Stream[Any, Any], buffer: steps.Buffer | None, kind: Kind) -> Stream[Any, Any]:
-        node = self._sort(buffer)(stream.node, stream.key_serde, stream.value_serde, kind)
-        return Stream(self._topology, node, stream.key_serde, stream.value_serde)
 
     def _stateless(self, step: Link) -> _Flow:
         flow = self.flow(step.input)
@@ -251,8 +316,6 @@ class _Builder:
             table = self._aggregate_table(step, grouped, states)
         else:
             table = self._aggregate_stream(step, grouped, states)
-        if self._is_joined or id(step) in self._looked_up:
-            table.view.on_older_record = partial(self._environment.on_warning, _OLDER_ROWS, _OLDER_ROWS)
         if step.window is not None:
             width += 2  # WINDOWSTART and WINDOWEND
         return _Flow(table, Chain(head=states.head, windowed=step.window is not None), width)
@@ -284,7 +347,7 @@ class _Builder:
             stream = Stream(self._topology, node, key, INTERNAL)
         if topic is not None:
             stream = stream.repartition(name=topic.name)
-        stream = self._sorted(stream, step.buffer, "events")
+        stream = self._ordered(stream, step, "events")
         if step.by_time:
             stream = Stream(self._topology, stream.node.then("timestamps", transform(append_timestamps)), key, INTERNAL)
         if step.values is not None:
@@ -315,7 +378,7 @@ class _Builder:
             lambda key, row: select(key, row) or (None, None),
             internal_key(step.key),
             step.repartition.name,
-            self._sort(step.buffer),
+            self._order(step),
         )
         if step.values is not None:
             grouped = group_values.of_table(grouped, step, self._on_error)
@@ -328,8 +391,6 @@ class _Builder:
     def _join(self, step: steps.Join) -> _Flow:
         """A RIGHT join runs as a LEFT join whose sides are swapped."""
         first = self.flow(step.left)
-        if isinstance(first.records, Stream) and step.within is None and not step.current:
-            self._looked_up.update(map(id, steps.walk(step.right)))
         second = self.flow(step.right)
         if step.kind == "RIGHT":
             first, second = second, first
@@ -388,7 +449,7 @@ class _Builder:
 
     def _join_tables(self, step: steps.Join, first: Table[Any, Any], second: Table[Any, Any]) -> Table[Any, Any]:
         if step.index is not None or step.versioned:
-            sort = self._sort(step.buffer)
+            sort = self._order(step)
             sort_results = self._sort(step.result_buffer)
             return index_join.join_tables(step, first, second, self._on_error, sort=sort, sort_results=sort_results)
         name = None if step.store is None else step.store.name
@@ -425,29 +486,27 @@ class _Builder:
             case steps.Sort():
                 return _rows(bounded.sort_rows(self.stream(flow), step, on_error, self.endings), flow.width)
             case steps.Analytic():
-                rows = analytics.append_analytic_columns(self.stream(flow), step, on_error, self._sort(step.buffer))
+                rows = analytics.append_analytic_columns(self.stream(flow), step, on_error, self._order(step))
                 return _rows(rows, flow.width + 1 + len(step.lags))  # With the row's number and its lags.
             case steps.Over():
-                rows = over.append_columns(
-                    self.stream(flow), step, self._environment, self.endings, self._sort(step.buffer)
-                )
+                rows = over.append_columns(self.stream(flow), step, self._environment, self.endings, self._order(step))
                 return _rows(rows, flow.width + step.added_width)
             case steps.Rank(ties=steps.Ties() as kept):
                 if isinstance(flow.records, Table):
                     rows = ties.rank_table(
-                        flow.records, row_of(flow.chain, on_error), step, on_error, self._sort(step.buffer)
+                        flow.records, row_of(flow.chain, on_error), step, on_error, self._order(step)
                     )
                 else:
-                    rows = ties.rank_stream(self.stream(flow), step, on_error, self._sort(step.buffer))
+                    rows = ties.rank_stream(self.stream(flow), step, on_error, self._order(step))
                 width = flow.width + 1 + len(kept.rankings)  # With the row's number and its ranks.
                 return _Flow(rows, Chain(head=unpacking(width), windowed=kept.windowed), width, is_plain=True)
             case steps.Rank():
                 if isinstance(flow.records, Table):
                     rows = analytics.rank_table(
-                        flow.records, row_of(flow.chain, on_error), step, on_error, self._sort(step.buffer)
+                        flow.records, row_of(flow.chain, on_error), step, on_error, self._order(step)
                     )
                 else:
-                    rows = analytics.rank_stream(self.stream(flow), step, on_error, self._sort(step.buffer))
+                    rows = analytics.rank_stream(self.stream(flow), step, on_error, self._order(step))
                 return _rows(rows, flow.width + 1)  # With the rank.
 
 
@@ -471,6 +530,10 @@ def _join_warnings(step: steps.Join, environment: Environment) -> JoinWarnings:
         on_missed_row=partial(environment.on_warning, missed_row, missed_row),
         on_missing_version=partial(environment.on_warning, missing_version, missing_version),
     )
+
+
+def _is_read_directly(table: steps.Step) -> bool:
+    return not any(isinstance(step, steps.Project) for step in steps.walk(table))
 
 
 def _has_undated_deletions(table: steps.Step) -> bool:
@@ -520,19 +583,23 @@ def _count_null_keys(foreign_key: Callable[[Any], Any], context: Context, batch:
     return batch
 
 
-def _table_changes(current: RowOf, previous: RowOf | None, deletes: bool, context: Context, batch: Batch) -> Batch:
+def _table_changes(
+    current: RowOf, previous: RowOf | None, deletes: bool, keeps_rejected: bool, context: Context, batch: Batch
+) -> Batch:
     """Return the changes of the selected rows. With ``previous``, a row that was not selected before is not deleted."""
 
     def change(key: Any, value: Any, old: Any) -> Any:
-        """Return the new row, None for a tombstone, or ``_UNCHANGED``."""
+        """Return the new row, None for a tombstone, or ``STILL_REJECTED``."""
         row = None if value is None else current(key, value)
         if row is not None:
             return row
         if not deletes:
-            return _UNCHANGED
+            return STILL_REJECTED
         was_selected = previous is None or (old is not None and previous(key, old) is not None)
-        return None if was_selected else _UNCHANGED
+        return None if was_selected else STILL_REJECTED
 
     batch, rows = context.apply(change, batch, batch.keys, batch.values, batch.old_values or [None] * len(batch))
-    unchanged = [index for index, row in enumerate(rows) if row is _UNCHANGED]
+    if keeps_rejected:
+        return batch.with_values(rows)
+    unchanged = [index for index, row in enumerate(rows) if row is STILL_REJECTED]
     return batch.with_values(rows).without(unchanged)

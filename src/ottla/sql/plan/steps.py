@@ -401,6 +401,9 @@ class Plan(_Stored, frozen=True, kw_only=True):
     """Whether a table's updates of one key may be merged while there is a backlog."""
     keeps_versions: bool = False
     """Whether it writes every update even before a stream is joined with it, so that a later join has the history."""
+    unordered_topics: tuple[str, ...] = ()
+    """The topics of its tables whose changes are those of producers, with any partitions and timestamps. It keeps
+    what it needs to put these in order (``operators.unordered``)."""
 
     @property
     def final_topics(self) -> set[str]:
@@ -468,6 +471,11 @@ def open_windows(step: Step) -> list[Window]:
 def combines_rows(step: Step) -> bool:
     """Return True if a result has the timestamps of several input rows, so that those of its changes can go back."""
     return any(isinstance(part, Join | Rank) for part in walk(step))
+
+
+def computes_rows(step: Step) -> bool:
+    """Return True if a row of a result can depend on several input rows."""
+    return any(isinstance(part, Aggregate | Join | Rank) for part in walk(step))
 
 
 def relations_of(step: Step) -> list[Relation]:

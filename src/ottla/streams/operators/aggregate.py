@@ -47,9 +47,7 @@ class Aggregate(Operator):
         self._forward = forward
 
     def process(self, batch: Batch) -> None:
-        added, updates = self.update(*self._context.keyed(self._store.spec.key, batch))
-        if self._view.on_older_record is not None and updates.timestamps != added.timestamps:
-            self._view.on_older_record()
+        _, updates = self.update(*self._context.keyed(self._store.spec.key, batch))
         self._forward(updates)
 
     def update(self, batch: Batch, keys: list[bytes]) -> tuple[Batch, Batch]:

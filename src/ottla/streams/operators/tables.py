@@ -46,8 +46,6 @@ class View(Struct, kw_only=True, eq=False):
     """The serde that writes the rows to their store, if it may differ from the store's own."""
     history: HistorySpec | None = None
     """Where the earlier versions of ``rows`` are kept, if they are."""
-    on_older_record: Callable[[], None] | None = None
-    """Of an aggregate: called if a record is older than its row, whose version of that time therefore lacks it."""
 
     def require_old_values(self) -> None:
         """Make the table's changes carry their old values."""
