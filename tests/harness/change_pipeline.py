@@ -15,15 +15,32 @@ class Json(str):
     __slots__ = ()
 
 
+class JsonText(str):
+    """Of PostgreSQL's `json`, from a source that names the column's type."""
+
+    __slots__ = ()
+
+
+class Timestamp(int):
+    __slots__ = ()
+
+
 class Time(int):
     __slots__ = ()
 
 
-SCHEMAS: dict[type, dict[str, str]] = {
+SCHEMAS: dict[type, dict[str, Any]] = {
+    bool: {"type": "boolean"},
     int: {"type": "int32"},
     float: {"type": "double"},
     str: {"type": "string"},
     Json: {"type": "string", "name": "io.debezium.data.Json"},
+    JsonText: {
+        "type": "string",
+        "name": "io.debezium.data.Json",
+        "parameters": {"__debezium.source.column.type": "JSON"},
+    },
+    Timestamp: {"type": "int64", "name": "io.debezium.time.MicroTimestamp"},
     Time: {"type": "int64", "name": "io.debezium.time.MicroTime"},
 }
 

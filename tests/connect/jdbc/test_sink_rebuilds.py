@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+import re
 from typing import Any
 
 import pytest
 
-from harness.change_pipeline import Json, Pipeline, Time, rename_key
+from harness.change_pipeline import Json, JsonText, Pipeline, Time, Timestamp, rename_key
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import plan
@@ -209,6 +210,74 @@ def test_a_column_of_an_earlier_release_keeps_leading_zeros(db: Db) -> None:
         copy.write(id=2, code="01234")
         copy.settle()
     assert db.rows() == [(1, "7"), (2, "01234")]
+
+
+def forget_ownership(db: Db) -> None:
+    """Replace the table t by the same without comments, as releases up to 0.4 have created it."""
+    if db.dialect == "postgres":
+        db.run("COMMENT ON COLUMN t.id IS NULL", "COMMENT ON COLUMN t.v IS NULL")
+        return
+    query = "SHOW CREATE TABLE t" if db.dialect == "mysql" else "SELECT sql FROM sqlite_master WHERE name = 't'"
+    definition = re.sub(r"COMMENT '.*?'|/\*.*?\*/", "", db.run(query)[0][-1])
+    db.run("ALTER TABLE t RENAME TO marked", definition, "INSERT INTO t SELECT * FROM marked", "DROP TABLE marked")
+
+
+@pytest.mark.parametrize("is_expired", [False, True])
+def test_a_table_of_an_earlier_release_waits_when_a_time_becomes_a_number(db: Db, is_expired: bool) -> None:
+    with pipeline(db) as copy:
+        copy.write(table="other", id=1)
+        copy.write(id=1, v=Timestamp(10**15))
+        copy.settle()
+        forget_ownership(db)
+        before = db.rows()
+        if is_expired:
+            copy.topics.expire("shop.t")
+        copy.tasks[0].restart()
+        copy.write(id=1, v=10**9)
+        copy.run()
+        assert "and a record has number: rename the table, and the sink builds a new one" in copy.status
+        db.run("ALTER TABLE t RENAME TO kept")
+        copy.settle()
+    assert (db.rows(), db.rows("kept")) == ([(1, 10**9)], before)
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "expected"),
+    [(5, Timestamp(10**15), "2001-09-09 01:46:40"), (1, True, "true"), (Json("[]"), "[1,2]", "[1,2]")],
+)
+def test_a_users_column_continues_with_the_advised_type(pg: Db, old: Any, new: Any, expected: str) -> None:
+    with pipeline(pg) as copy:
+        copy.write(table="other", id=1)
+        copy.write(id=1, v=old)
+        copy.settle()
+        forget_ownership(pg)
+        pg.run("ALTER TABLE t ADD note VARCHAR(9)")
+        copy.write(id=1, v=new)
+        copy.run()
+        advice = re.search("give the column the type (.*) and take a snapshot", copy.status)
+        assert advice is not None
+        pg.run(f"ALTER TABLE t ALTER v TYPE {advice[1]} USING NULL")
+        copy.settle()
+    assert pg.rows(columns="id, v::text") == [(1, expected)]
+
+
+def test_a_column_that_has_always_had_another_family_converts_its_values(pg: Db) -> None:
+    pg.run("CREATE TABLE t (id INT PRIMARY KEY, millis TIMESTAMP, micros BIGINT)")
+    with pipeline(pg) as copy:
+        for key in (1, 2):
+            copy.write(id=key, millis=1000, micros=Timestamp(7))
+            copy.settle()
+            copy.tasks[0].restart()
+    assert pg.rows(columns="id, millis::text, micros") == [(key, "1970-01-01 00:00:01", 7) for key in (1, 2)]
+
+
+def test_json_keeps_its_text_and_follows_a_change_to_jsonb_and_back(pg: Db) -> None:
+    text = '{"b":1,  "a":2, "a":3}'
+    with pipeline(pg) as copy:
+        for value, kind in [(JsonText(text), "json"), (Json('{"a": 3, "b": 1}'), "jsonb"), (JsonText(text), "json")]:
+            copy.write(id=1, v=value)
+            copy.settle()
+            assert pg.run("SELECT v::text, pg_typeof(v)::text FROM t") == [(value, kind)]
 
 
 def test_views_and_indexes_are_carried_over_and_a_users_column_is_named(db: Db) -> None:

@@ -35,10 +35,12 @@ pytestmark = pytest.mark.timeout(300)
 PASSWORD = "s3cr3t%2Fword"
 SHOP = """
 CREATE TABLE plans (
-    id int PRIMARY KEY, period interval, opens timetz, code text, price numeric, scan bytea, at timestamptz);
+    id int PRIMARY KEY, period interval, opens timetz, code text, price numeric, scan bytea, at timestamptz,
+    terms json, drafts json[]);
 INSERT INTO plans VALUES (1, '1 year 1 mon -2 days 03:00', '10:00+05:30', '01234', 1.5, NULL, '2024-01-02 03:04:05.5');
 INSERT INTO plans (id, scan) SELECT 2, string_agg(sha256(n::text::bytea), '') FROM generate_series(1, 60000) n;
 INSERT INTO plans (id, code) SELECT n, n FROM generate_series(10, 300) n;
+UPDATE plans SET terms = '{"b":1,  "a":2}', drafts = ARRAY['{"b":1,"b":2}'::json] WHERE id = 1;
 CREATE TABLE history (delta int, note text, span interval);
 INSERT INTO history VALUES (1, 'a', '1 mon'), (1, 'a', '1 mon'), (1, 'a', '30 days'), (2, NULL, NULL);
 CREATE SCHEMA "Audit"; CREATE TABLE "Audit".plans ("Who" text PRIMARY KEY); INSERT INTO "Audit".plans VALUES ('me');
@@ -129,6 +131,7 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
             wait_until_equal(shop, copy, "plans", "history", "measures")
 
             copy.run("UPDATE plans SET code = '1234', period = '1 year 28 days 03:00' WHERE id = 1")
+            copy.run("UPDATE plans SET terms = terms::jsonb WHERE id = 1")
             copy.run("DELETE FROM plans WHERE id = 11", "INSERT INTO plans (id) VALUES (10)")
             copy.run("INSERT INTO history VALUES (2, 'b', NULL)")
 
@@ -143,7 +146,7 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
                     ottla(verifier, "resync", name, table)
             assert differences(report) == {
                 "public.plans": [
-                    ({"id": 1}, "different", "period", "code"),
+                    ({"id": 1}, "different", "period", "code", "terms"),
                     ({"id": 10}, "extra"),
                     ({"id": 11}, "missing"),
                 ],

@@ -48,6 +48,8 @@ _SOURCE: Final = {
 _POSTGRES: Final = {
     "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
     "interval.handling.mode": "string",
+    # Without it, a sink cannot tell `json` from `jsonb`, which would reorder keys and drop repeated ones.
+    "datatype.propagate.source.type": r".+\._?json",
     "include.unknown.datatypes": "true",
     "unknown.handling.mode": "string",
     # After compaction, no earlier event would have the value that a placeholder stands for.

@@ -42,6 +42,8 @@ def family_of(field: DataType) -> str:
     """Return the name of the types among which a column can be widened, such as `number` or `text[]`."""
     if field.kind == "any":
         return _UNKNOWN
+    if keeps_json_text(field):
+        return "jsontext" + "[]" * (field.kind == "array")
     if field.name in _BY_NAME:
         return _BY_NAME[field.name]
     logical, _ = logical_type(field) or (field, None)
@@ -49,6 +51,12 @@ def family_of(field: DataType) -> str:
         return _BY_KIND.get(logical.kind, "json")
     item = "json" if logical.item.kind == "any" else family_of(logical.item)
     return item if item == "json" and logical.item.is_container else f"{item.removesuffix('[]')}[]"
+
+
+def keeps_json_text(field: DataType) -> bool:
+    """Return True if the source says that its column is `json` or `json[]`, which unlike `jsonb` keeps any text."""
+    is_json = (field.item if field.kind == "array" else field).name == f"{_DATA}Json"
+    return is_json and dict(field.parameters).get("__debezium.source.column.type") in ("JSON", "_JSON")
 
 
 def differ(first: str, second: str) -> bool:

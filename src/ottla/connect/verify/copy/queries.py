@@ -30,6 +30,8 @@ class Selection(Struct, frozen=True, kw_only=True):
     """The positions of the columns that decide a row's bucket."""
     padded: Collection[int] = ()
     """The positions of the columns in which trailing spaces do not count."""
+    verbatim: Collection[int] = ()
+    """The positions of the JSON columns whose text counts, because both sides keep it."""
     has_integer_key: bool = False
     """The source's key is one integer, which needs no hash."""
     is_all_postgres: bool = False
@@ -136,7 +138,8 @@ def _joined(selection: Selection, positions: Sequence[int]) -> str:
     texts = []
     for position in positions:
         column = selection.columns[position]
-        text = "NULL" if column is None else _text(selection.dialect, column)
+        text_of = _value if position in selection.verbatim else _text
+        text = "NULL" if column is None else text_of(selection.dialect, column)
         if position in selection.padded:
             text = f"rtrim({text})"
         if not is_postgres and column is not None and column.family not in _ASCII_FAMILIES:

@@ -164,6 +164,7 @@ class _Shape:
     """The columns that are compared. Those that only the copy has, such as dropped ones, are not."""
 
     def __init__(self, pair: Pair, source: DatabaseSide, copy: Side) -> None:
+        self._is_all_postgres = source.dialect == copy.dialect == "postgres"
         self._pair = pair
         self._copy_side = copy
         described = source.columns(pair.source)
@@ -182,8 +183,9 @@ class _Shape:
             columns=self.columns,
             key=[names.index(name) for name in key or names],
             padded=[position for position, column in enumerate(self.columns) if _is_padded(column)],
+            verbatim=[position for position, column in enumerate(self.columns) if self._is_verbatim(column)],
             has_integer_key=[column.family for column in self.columns if column.name in key] == ["integer"],
-            is_all_postgres=source.dialect == copy.dialect == "postgres",
+            is_all_postgres=self._is_all_postgres,
         )
         self.copy = self.select_copy()
         self.has_same_buckets = self.copy is not None and has_same_buckets(self.source, self.copy)
@@ -234,8 +236,16 @@ class _Shape:
         is_same_type = copied.type == column.type or (source.dialect == "mysql" and copied.family == "geometry")
         return is_same_type and source.dialect == self._copy_side.dialect
 
+    def _is_verbatim(self, column: Column) -> bool:
+        """Return True if both sides have PostgreSQL's `json`, which keeps white space and the order of keys."""
+        copied = self._copy_of(column)
+        types = (column.type, copied and copied.type)
+        return self._is_all_postgres and types == ("json", "json") and not column.is_array
+
     def _canonical_of(self, column: Column) -> Canonical:
         copied = self._copy_of(column)
+        if self._is_verbatim(column):
+            return str
         # MariaDB describes a JSON column as text.
         return canonical_of(
             column, is_json=column.type == "longtext" and copied is not None and copied.family == "json"

@@ -21,6 +21,7 @@ class Routes:
         self._read = read
         self._tables: dict[str, set[str]] = {}
         self._sampled: set[str] = set()
+        self._first_changes: dict[tuple[str, str], Change | None] = {}
 
     def note(self, changes: Iterable[Change]) -> None:
         # Asking each record for its original topic would slow down every put.
@@ -42,6 +43,19 @@ class Routes:
 
     def known_topics_of(self, table: str) -> list[str]:
         return sorted(topic for topic, tables in self._tables.items() if table in tables)
+
+    def first_change(self, topic: str, table: str) -> Change | None:
+        """Return the oldest of a table's writes at the start of a topic's partitions, as of the first call."""
+        if (topic, table) not in self._first_changes and (extent := self._context.input.extent(topic)) is not None:
+            firsts: list[Change] = []
+            for number, end in extent.ends.items():
+                batches = self._context.input.read(topic, {number: extent.starts[number]}, {number: end})
+                with closing(batches), suppress(BadRecordError):
+                    changes, _ = self._read(next((batch.records for batch in batches if batch.records), []))
+                    firsts += [each for each in changes if each.table == table and each.action == "upsert"][:1]
+            oldest = min(firsts, key=lambda change: change.record.timestamp_ms or 0, default=None)
+            self._first_changes[topic, table] = oldest
+        return self._first_changes.get((topic, table))
 
     def sample(self, topic: str) -> None:
         """Read the first records of a topic, unless that was done."""

@@ -245,14 +245,21 @@ def _naming(record: SinkRecord) -> tuple[str, str | None]:
 
 
 def _with_source_fields(table: str, source: Any) -> str:
-    def substitute(reference: re.Match[str]) -> str:
-        found = source.get(reference[1]) if isinstance(source, dict) else None
+    name, references = _split_format(table)
+    for field, text in references:
+        found = source.get(field) if isinstance(source, dict) else None
         if found is None:
-            raise ValueError(f"it has no source.{reference[1]} for the name of its table")
+            raise ValueError(f"it has no source.{field} for the name of its table")
         # A dot would let the record choose the schema.
-        return str(found).replace(".", "_")
+        name += str(found).replace(".", "_") + text
+    return name
 
-    return _SOURCE_FIELD.sub(substitute, table)
+
+@lru_cache(LAYOUTS_MAX)
+def _split_format(table: str) -> tuple[str, list[tuple[str, str]]]:
+    """Return the text before a format's first field of `source`, and each such field with the text after it."""
+    start, *rest = _SOURCE_FIELD.split(table)
+    return start, list(zip(rest[::2], rest[1::2], strict=True))
 
 
 @lru_cache(LAYOUTS_MAX)

@@ -5,6 +5,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.connect.api import DataType
+from ottla.connect.connectors.changes.families import keeps_json_text
 from ottla.connect.connectors.databases.model import Column, Dialect, Family, double_quoted
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import BITS, GEOMETRY, kind_of
 from ottla.formats.types.debezium import POSTGRES_LITERAL, TIME, logical_type
@@ -75,7 +76,9 @@ _MYSQL_BITS_MAX: Final = 64
 def column_type(field: DataType, dialect: Dialect, *, is_key: bool, postgis_schema: str | None = None) -> str:
     """Return the type of a new column for a field that has a schema."""
     logical = (logical_type(field) or (field,))[0]
-    if field.name in _TYPES:
+    if dialect == "postgres" and not is_key and keeps_json_text(field):
+        name = "JSON[]" if field.kind == "array" else "JSON"
+    elif field.name in _TYPES:
         name = _named(field.name, dialect)
         name = f"{double_quoted(postgis_schema)}.{name}" if postgis_schema and name.islower() else name
     elif field.name == POSTGRES_LITERAL and dialect == "postgres":

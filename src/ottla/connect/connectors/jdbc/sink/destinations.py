@@ -2,7 +2,7 @@
 
 import time
 from collections.abc import Callable, Collection, Sequence
-from functools import lru_cache
+from functools import lru_cache, partial
 from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
@@ -21,7 +21,16 @@ from ottla.connect.connectors.jdbc.sink.column_types import column_type
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import Encoders
 from ottla.connect.connectors.jdbc.sink.encoding.fitting import Fitting, MisfitError
 from ottla.connect.connectors.jdbc.sink.encoding.row_encoder import RowEncoder, Step
-from ottla.connect.connectors.jdbc.sink.evolution import Rebuild, Retype, decide, fallback_type, may_leave_family
+from ottla.connect.connectors.jdbc.sink.evolution import (
+    Rebuild,
+    Retype,
+    Wait,
+    decide,
+    decide_foreign,
+    fallback_type,
+    is_own,
+    may_leave_family,
+)
 from ottla.connect.connectors.jdbc.sink.new_columns import NewColumns
 from ottla.connect.connectors.jdbc.sink.options import Options
 from ottla.formats.types.debezium import VARIABLE_SCALE_DECIMAL
@@ -48,6 +57,10 @@ class History(Protocol):
 
     def has_earlier_records(self, changes: Sequence[Change]) -> bool:
         """Return True if a table that began with these changes would lack rows."""
+        ...
+
+    def first_change(self, change: Change) -> Change | None:
+        """Return the oldest write that the topic of a change has for its table."""
         ...
 
 
@@ -77,6 +90,7 @@ class Destinations:
         self._definitions = NewColumns(database, options)
         self._constraints: dict[tuple[str, ...], Constraints] = {}
         self._constraints_expiry = 0.0
+        self._matches = lru_cache(LAYOUTS_MAX)(self._match_all)
         self._decide = lru_cache(LAYOUTS_MAX)(self._evolution)
         self.encoder: Callable[[Table, Layout, Action], RowEncoder] = lru_cache(LAYOUTS_MAX)(self._compile)
         """Returns the encoder of such changes. Raises ``TableError``, or ``ValueError`` for bad records."""
@@ -178,10 +192,18 @@ class Destinations:
     def _follow(self, table: Table, changes: Sequence[Change], history: History) -> Table:
         """Return a table after retyping the columns whose source has another type. Raises ``RebuildNeededError``."""
         is_merged = history.is_merged(table.name)
+
+        def decision_for(table: Table, layout: Layout) -> Retype | Rebuild | Wait | None:
+            decision = self._decide(table, layout, is_merged=is_merged)
+            if decision is not None or is_merged or is_own(table):
+                return decision
+            first_layout = partial(self._first_layout, table, changes, history)
+            return decide_foreign(table, layout, self._matches(table, layout), self._database.dialect, first_layout)
+
         # The last layout is looked at again, in case a type has changed and then changed back.
         for change in (*{change.layout: change for change in changes}.values(), *changes[-1:]):
             layout = change.layout
-            while layout.is_captured and (decision := self._decide(table, layout, is_merged=is_merged)) is not None:
+            while layout.is_captured and (decision := decision_for(table, layout)) is not None:
                 # Another task may have rebuilt the table since its constraints were read.
                 self.forget_constraints()
                 if (current := self.find(table.name) or table) != table:
@@ -190,6 +212,8 @@ class Destinations:
                 match decision:
                     case Rebuild(reason):
                         raise RebuildNeededError(table.name, reason)
+                    case Wait(reason):
+                        raise TableError(table.name, f"at {describe_record(change.record)}, {reason}")
                     case Retype(column=column, field=field, reason=reason):
                         new_type = column_type(field.type, self._database.dialect, is_key=False)
                         table = self.alter(
@@ -198,8 +222,21 @@ class Destinations:
         return table
 
     def _evolution(self, table: Table, layout: Layout, *, is_merged: bool) -> Retype | Rebuild | None:
-        matches = [self._column(table.columns, field, layout) for field in layout.fields]
-        return decide(table, layout, matches, is_merged=is_merged)
+        return decide(table, layout, self._matches(table, layout), is_merged=is_merged)
+
+    def _first_layout(self, table: Table, changes: Sequence[Change], history: History) -> Layout | None:
+        """Return the layout of the topic's first row, or None if the table has rows from before that."""
+        first = history.first_change(changes[0])
+        if first is None:
+            return None
+        oldest = first.record
+        partition = [change.record for change in changes if change.record.topic_partition == oldest.topic_partition]
+        is_unwritten = bool(partition) and 0 < partition[0].offset <= oldest.offset
+        has_older_rows = is_unwritten and self._database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1")  # noqa: S608
+        return None if has_older_rows else first.layout
+
+    def _match_all(self, table: Table, layout: Layout) -> list[Column | None]:
+        return [self._column(table.columns, field, layout) for field in layout.fields]
 
     def _additions(self, name: str, table: Table | None, writes: Sequence[Change]) -> list[str]:
         """Return the statements that create a table, or add the columns that it lacks."""
@@ -313,7 +350,7 @@ class Destinations:
         return known[len(columns) :]
 
     def _compile(self, table: Table, layout: Layout, action: Action) -> RowEncoder:
-        matches = [self._column(table.columns, field, layout) for field in layout.fields]
+        matches = self._matches(table, layout)
         self._check(table, layout, action, matches)
         written = {index: column for index, column in enumerate(matches) if column is not None}
         written = {

@@ -6,24 +6,36 @@ has. That shows a later change even where one column type serves several familie
 | change | the sink's own table | any other table |
 |---|---|---|
 | a wider type of the same family | altered when a value needs it (`fitting`) | the same |
-| a family that holds all values, as text does for numbers | altered | altered if the sink has added the column |
-| any other family | rebuilt | the column keeps its type |
+| a family that holds all values, as text does for numbers | altered | altered unless a user has chosen the type |
+| any other family | rebuilt | it waits for its owner, unless the column is text |
 | other key columns, or a key of another family | rebuilt | it waits for its owner |
+
+Users and releases up to 0.4 leave no comments. A user may want a column of another family than its field has, so there
+only the topic's first record shows that the source has changed.
 """
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Final
 
 from msgspec import Struct
 
 from ottla.connect.api import DataType, Field
+from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
 from ottla.connect.connectors.changes.families import differ, family_in, family_of
 from ottla.connect.connectors.changes.rows import Layout
 from ottla.connect.connectors.databases.model import Column, Dialect, find_column
 from ottla.connect.connectors.databases.writes import Table
-from ottla.connect.connectors.jdbc.sink.column_types import column_type
+from ottla.connect.connectors.jdbc.sink.column_types import column_type, new_column
 
-_LOSSLESS: Final = frozenset({("number", "text"), ("uuid", "text"), ("json", "text"), ("date", "timestamp")})
+_LOSSLESS: Final = frozenset(
+    {
+        *((family, "text") for family in ("number", "uuid", "json", "jsontext")),
+        ("json", "jsontext"),
+        ("date", "timestamp"),
+    }
+)
+_NUMBERS: Final = frozenset({"integer", "decimal", "float"})
+_TEMPORAL: Final = frozenset({"date", "time", "timestamp", "instant"})
 _UUID_LENGTH: Final = 36
 
 
@@ -37,6 +49,12 @@ class Retype(Struct, frozen=True, kw_only=True):
 
 class Rebuild(Struct, frozen=True):
     """The table has to be rebuilt."""
+
+    reason: str
+
+
+class Wait(Struct, frozen=True):
+    """The table's owner has to change it. The reason has the remedy."""
 
     reason: str
 
@@ -84,6 +102,36 @@ def decide(
     return retype
 
 
+def decide_foreign(
+    table: Table,
+    layout: Layout,
+    matches: Sequence[Column | None],
+    dialect: Dialect,
+    first_layout: Callable[[], Layout | None],
+) -> Retype | Wait | None:
+    """Return what else a table needs that the sink may not rebuild.
+
+    ``first_layout`` reads that of the topic's first row. It returns None if the records of the table's rows are gone.
+    """
+    for index, (field, column) in enumerate(zip(layout.fields, matches, strict=True)):
+        is_key = index < layout.key_size
+        if column is None or _suits(column, field.type, dialect, is_key=is_key):
+            continue
+        family = family_of(field.type)
+        previous = source_family(column) or _first_family(table, column, field, first_layout())
+        if previous is None or not differ(previous, family):
+            continue
+        reason = f"the column {column.name} is for the type {previous}, and a record has {family}"
+        if (previous, family) in _LOSSLESS and not is_key and may_leave_family(table, column):
+            return Retype(column=column, field=field, reason=reason)
+        remedy = "rename the table, and the sink builds a new one from the topic"
+        if not is_key:
+            remedy += f"; or give the column the type {column_type(field.type, dialect, is_key=False)}"
+            remedy += f" and {SNAPSHOT_REMEDY}"
+        return Wait(f"{reason}: {remedy}")
+    return None
+
+
 def fallback_type(column: Column, dialect: Dialect, *, is_key: bool) -> str | None:
     """Return a type that holds a column's values and one that the database has rejected, if there is such a type."""
     if column.is_array or column.family in ("text", "binary", "bit", "geometry"):
@@ -119,6 +167,25 @@ def may_leave_family(table: Table, column: Column) -> bool:
     return not any(
         other.generated or other.auto_increment or other.length not in (None, _UUID_LENGTH) for other in others
     )
+
+
+def _suits(column: Column, field: DataType, dialect: Dialect, *, is_key: bool) -> bool:
+    """Return True if a column has about the type that the sink would give it, or is text, which holds any value."""
+    if field.kind == "any" or (column.family == "text" and not is_key):
+        return True
+    created = new_column(column.name, column_type(field, dialect, is_key=is_key))
+    families = {column.family, created.family}
+    return column.type == created.type or len(families) == 1 or families <= _NUMBERS
+
+
+def _first_family(table: Table, column: Column, field: Field, first: Layout | None) -> str | None:
+    """Return the family that a field had at first, if anything shows it."""
+    earlier = [] if first is None else [other for other in first.fields if other.name == field.name]
+    if earlier:
+        return family_of(earlier[0].type)
+    # No value check would notice a number that is taken for milliseconds.
+    is_misread = column.family in _TEMPORAL and family_of(field.type) == "number"
+    return column.type if is_misread and may_leave_family(table, column) else None
 
 
 def _has_key(table: Table, key: Sequence[Column | None]) -> bool:

@@ -169,6 +169,9 @@ class JdbcSinkTask(SinkTask):
         firsts = {change.record.topic_partition: change.record.offset for change in reversed(changes)}
         return has_earlier_records(self._context, firsts, self._holds.missed)
 
+    def first_change(self, change: Change) -> Change | None:
+        return self._routes.first_change(change.record.topic_partition.topic, change.table)
+
     def _needs_key(self, _topic: str) -> bool:
         # With a dead letter queue, an event without a key goes there.
         return self._options.key_mode == "record_key" and not self._options.is_tolerant
