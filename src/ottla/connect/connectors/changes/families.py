@@ -9,7 +9,7 @@ from typing import Final
 
 from ottla.connect.api import DataType
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX
-from ottla.formats.types.debezium import TIME, logical_type
+from ottla.formats.types.debezium import POSTGRES_LITERAL, TIME, logical_type
 
 _COMMENT_PREFIX: Final = "Copied by Ottla, source type: "
 _UNKNOWN: Final = "unknown"
@@ -35,6 +35,16 @@ _BY_KIND: Final[Mapping[str, str]] = {
     **{kind: kind for kind in ("boolean", "bytes", "date", "time", "timestamp")},
 }
 """Any other kind is a JSON document."""
+_BY_LITERAL_TYPE: Final[Mapping[str, str]] = {
+    **dict.fromkeys(("int2", "int4", "int8", "oid", "numeric"), "number"),
+    **dict.fromkeys(("float4", "float8"), "float"),
+    **{name: name for name in ("uuid", "date", "interval", "time", "timetz", "timestamp", "timestamptz")},
+    "bool": "boolean",
+    "bytea": "bytes",
+    "json": "jsontext",
+    "jsonb": "json",
+}
+"""Any other type is text."""
 
 
 @lru_cache(LAYOUTS_MAX)
@@ -42,6 +52,9 @@ def family_of(field: DataType) -> str:
     """Return the name of the types among which a column can be widened, such as `number` or `text[]`."""
     if field.kind == "any":
         return _UNKNOWN
+    if field.name == POSTGRES_LITERAL:
+        element, brackets, _ = dict(field.parameters).get("type", "").partition("[]")
+        return _BY_LITERAL_TYPE.get(element, "text") + brackets
     if keeps_json_text(field):
         return "jsontext" + "[]" * (field.kind == "array")
     if field.name in _BY_NAME:

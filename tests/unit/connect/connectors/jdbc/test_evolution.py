@@ -15,6 +15,7 @@ from ottla.connect.connectors.databases.writes import Table
 from ottla.connect.connectors.jdbc.sink import column_types
 from ottla.connect.connectors.jdbc.sink.changes import ANY
 from ottla.connect.connectors.jdbc.sink.evolution import Rebuild, Retype, decide, fallback_type, may_leave_family
+from ottla.formats.types.debezium import POSTGRES_LITERAL
 
 INT = DataType("int32")
 TEXT = DataType("string")
@@ -23,6 +24,10 @@ DATE = DataType("int32", name="io.debezium.time.Date")
 MILLIS = DataType("int64", name="io.debezium.time.Timestamp")
 MICROS = DataType("int64", name="io.debezium.time.MicroTimestamp")
 INSTANT = DataType("string", name="io.debezium.time.ZonedTimestamp")
+
+
+def literal(name: str) -> DataType:
+    return DataType("string", name=POSTGRES_LITERAL, parameters=(("type", name),))
 
 
 def table(*, is_own: bool = True, **types: DataType) -> Table:
@@ -52,6 +57,11 @@ def decision(target: Table, key_size: int = 1, *, is_merged: bool = False, **typ
         (TEXT, DataType("string", name="io.debezium.data.Enum"), None),
         (INT, ANY, None),
         (ANY, TEXT, None),
+        (INT, literal("numeric"), None),
+        (array_of(INT), literal("int8[]"), None),
+        (literal("numeric"), TEXT, Retype),
+        (literal("int4[]"), literal("text[]"), Rebuild),
+        (TEXT, literal("numeric"), Rebuild),
         (INT, TEXT, Retype),
         (JSON, TEXT, Retype),
         (DATE, MICROS, Retype),
@@ -69,6 +79,10 @@ def test_a_new_type(old: DataType, new: DataType, expected: type | None) -> None
     without_rebuild = None if expected is Rebuild else expected
     assert decision(table(id=INT, v=old, is_own=False), id=INT, v=new) is without_rebuild
     assert decision(table(id=INT, v=old), id=INT, v=new, is_merged=True) is without_rebuild
+
+
+def test_each_type_of_a_literal_has_a_family() -> None:
+    assert "text" not in {family_of(literal(name)) for name in column_types._LITERAL_TYPES}
 
 
 def test_each_semantic_type_has_a_family_that_fits_into_a_comment() -> None:

@@ -40,7 +40,7 @@ _TYPES: Final[Mapping[str | None, tuple[str, str, str]]] = {
 }
 """By kind or semantic name, for each of the dialects."""
 _LITERAL_TYPES: Final = {
-    **{name: name.upper() for name in ("numeric", "bytea", "uuid", "jsonb", "date", "interval")},
+    **{name: name.upper() for name in ("numeric", "bytea", "uuid", "json", "jsonb", "date", "interval")},
     **{name: name.upper() for name in ("time", "timetz", "timestamp", "timestamptz")},
     "bool": "BOOLEAN",
     "int2": "SMALLINT",
@@ -49,7 +49,6 @@ _LITERAL_TYPES: Final = {
     "oid": "BIGINT",
     "float4": "REAL",
     "float8": "DOUBLE PRECISION",
-    "json": "JSONB",
 }
 """By the name in a record, which must not get into SQL itself. Any other type becomes text."""
 _MYSQL_KEYS: Final = {"LONGTEXT": "VARCHAR(255)", "LONGBLOB": "VARBINARY(255)"}
