@@ -375,6 +375,33 @@ def test_a_window_that_waits_for_a_quiet_partition_is_switched(server: Server, n
     assert last in server.rows(f"SELECT * FROM {name}_x;")
 
 
+def test_held_results_are_complete_at_the_switch(server: Server, name: str) -> None:
+    """An outer join keeps its last records, so a sort buffer, a final window and a join behind it stay held."""
+    start_ms = (int(time.time()) // 10 - 10) * 10_000
+    with Producer(server.bootstrap) as producer:
+        for second in range(30):
+            for partition in range(3):
+                key = keys_of_partition(partition, 3)[0]
+                value = b'{"tag":"%s","n":%d}' % (key, second)
+                producer.send_soon(name, value, key=key, timestamp_ms=start_ms + second * 1000)
+        producer.flush()
+    server.run(f"""
+        CREATE STREAM {name}_j AS SELECT a.k AS k, a.tag AS tag, a.n AS n FROM {name} a
+            LEFT JOIN {name} b WITHIN 2 SECONDS GRACE PERIOD 0 SECONDS ON a.k = b.tag + '?';
+        CREATE TABLE {name}_l AS SELECT k, LATEST_BY_OFFSET(tag) AS tag, COUNT(*) AS seen FROM {name}_j GROUP BY k;
+        CREATE TABLE {name}_c AS SELECT tag, COUNT(*) AS seen FROM {name}_j GROUP BY tag;
+        CREATE TABLE {name}_k AS SELECT l.k AS k, c.seen AS seen FROM {name}_l l JOIN {name}_c c ON l.tag = c.tag;
+        CREATE TABLE {name}_f AS SELECT tag, COUNT(*) AS seen FROM {name}_j
+            WINDOW TUMBLING (SIZE 10 SECONDS, GRACE PERIOD 0 SECONDS) GROUP BY tag EMIT FINAL;
+        CREATE TABLE {name}_t AS SELECT seen, COUNT(*) AS windows FROM {name}_f
+            WINDOW TUMBLING (SIZE 10 SECONDS, RETENTION 1 DAY, GRACE PERIOD 0 SECONDS) GROUP BY seen;
+        RECOMPUTE STREAM {name}_j;
+    """)
+    wait_for_switch(server, name)
+    assert server.rows(f"SELECT seen, windows FROM {name}_t;") == [[10, 3]] * 2
+    assert len(server.rows(f"SELECT * FROM {name}_k;")) == 3
+
+
 def test_a_source_without_its_beginning_needs_partial(server: Server, name: str) -> None:
     server.run("".join(f"INSERT INTO {name} VALUES ('a', 'x', {n});" for n in (1, 2, 4)))
     server.run(f"CREATE TABLE {name}_n AS SELECT k, SUM(n) AS n FROM {name} GROUP BY k;")

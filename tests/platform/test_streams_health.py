@@ -138,8 +138,8 @@ def test_a_stopped_application_is_stalled_only_if_records_wait(inverting: Invert
         assert gone.stall.reason == "no instance is running, and its inputs have a backlog of 2 offsets"
         async with Admin(inverting.bootstrap) as admin:
             await admin.delete_records({inverting.input: 2})
-            overtaken = await inverting.status(lambda job: job.warnings)
-            assert overtaken.warnings[0].startswith(f"the result lacks 1 offset of topic {inverting.input.topic}")
+            overtaken = await inverting.status(lambda job: job.stall and job.stall.reason.endswith("of 1 offset"))
+            assert overtaken.warnings == (), "the check of consumer groups reports it"
             assert not await admin.find_topics([status_topic(inverting.name)]), "a healthy instance writes nothing"
 
             # A transaction's marker is no backlog.

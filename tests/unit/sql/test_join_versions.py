@@ -26,6 +26,7 @@ from harness.sql_session import Record, Session
 from ottla.client import TopicPartition
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.transient_run import TransientRun
+from ottla.sql.metastore.lineage import table_lookups
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query, topology_of
 from ottla.sql.parser.ast import Select
@@ -279,6 +280,17 @@ def test_over_gives_an_event_the_total_of_rows_that_are_out_of_order() -> None:
     for name, timestamp, value in (("R", 20, [1]), ("S", 15, [0, ""]), ("R", 10, [2]), ("R", 2000, [4])):
         session.send(name, Record(timestamp, ["k"], None, value, None))
     assert {output.timestamp: session.decoded(output).value for output in session.outputs}[15] == [2]
+
+
+@pytest.mark.parametrize("properties", [{}, {JOIN_GRACE: "5"}])
+def test_a_replacement_keeps_the_order_of_a_computed_table(properties: dict[str, str]) -> None:
+    log = CommandLog(f"{SOURCES} CREATE TABLE j AS SELECT a.k AS k, b.id AS id FROM t a JOIN t b ON a.k = b.k;")
+    log.run("TERMINATE ALL;")
+    statement = f"CREATE OR REPLACE STREAM o AS {BY_KEY.replace('JOIN t', 'JOIN j')}"
+    log.run(f"{statement};", properties)
+    log.run(f"{statement} WHERE s.id > 0;")
+    (query,) = log.catalog.queries.values()
+    assert [join.by_offset for join in table_lookups(query.plan)] == [True]
 
 
 def test_a_replacement_keeps_the_grace_period() -> None:

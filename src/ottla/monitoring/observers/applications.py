@@ -1,7 +1,7 @@
 """The streams applications of a cluster, from their groups, their committed offsets and their status topics.
 
 An application is recognized by the metadata of its offsets, or by its status topic. Persistent queries are left to
-their servers.
+their servers. Deleted input that an application has not counted yet is a loss of its consumer group.
 """
 
 import asyncio
@@ -18,7 +18,7 @@ from ottla.model.counts import count_text
 from ottla.monitoring.discovery import QUERY_GROUP
 from ottla.monitoring.jobs import STALL_SECONDS, Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
-from ottla.operations.applications.loss_counts import committed_losses, deletion_warning, is_committed_by_task
+from ottla.operations.applications.loss_counts import committed_losses, is_committed_by_task
 from ottla.operations.applications.reports import FAILURE_KEY, Failure, InstanceReport, status_topic
 
 T = TypeVar("T")
@@ -65,8 +65,6 @@ def status_of(
     if (counts := committed_losses(group.metadata)) is not None:
         drops = Drops.at(counts.last_ms, now_ms, counts.by_reason, last=str(counts.last), first_ms=counts.first_ms)
     warnings = tuple(dict.fromkeys(warning for report in reports for warning in report.warnings))
-    if group.members == 0:
-        warnings += _overtaken_inputs(snapshot, group.offsets)
     job = JobStatus(name=name, state="running", warnings=warnings, drops=drops)
     if failure is not None:
         return replace(job, state="failed", failure=failure.message)
@@ -109,18 +107,6 @@ def _unattended_backlog(snapshot: ClusterSnapshot, offsets: Mapping[TopicPartiti
         return None
     reason = f"no instance is running, and its inputs have a backlog of {count_text(backlog, 'offset')}"
     return Stall(reason, max(ages_seconds, default=STALL_SECONDS))
-
-
-def _overtaken_inputs(snapshot: ClusterSnapshot, offsets: Mapping[TopicPartition, int]) -> tuple[str, ...]:
-    """Return a warning about deleted input. The application counts that as a loss only when it runs again."""
-    deleted = {
-        partition: start - offset
-        for partition, offset in offsets.items()
-        if (start := snapshot.start_offsets.get(partition, 0)) > offset
-    }
-    if not deleted:
-        return ()
-    return (deletion_warning(sum(deleted.values()), {partition.topic for partition in deleted}),)
 
 
 def _decode(value: bytes | None, kind: type[T]) -> T | None:

@@ -10,7 +10,6 @@ import asyncio
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from math import inf
 from typing import Final
 
 from msgspec.structs import replace
@@ -24,7 +23,7 @@ from ottla.sql.execution.cluster import Cluster, replicas_of
 from ottla.sql.execution.processing_log import Losses, ProcessingLog
 from ottla.sql.execution.provisioning import provide_late_topic, register_schemas, result_retention_ms
 from ottla.sql.execution.query_listener import QueryListener
-from ottla.sql.execution.recomputation.catch_up import CatchUp, positions_of
+from ottla.sql.execution.recomputation.catch_up import CatchUp, Offsets, only_committed
 from ottla.sql.execution.table_reader import TableReader
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query, topology_of
@@ -215,13 +214,12 @@ class RunningQuery:
         """Return True if the stores have all input from before the first call, even while more is arriving."""
         if self._caught_up_at is None:
             admin = self._cluster.admin
-            committed = await admin.group_offsets(self._application_id)
+            committed = {self._application_id: only_committed(await admin.group_offsets(self._application_id))}
             topology = worker.inspector.topology
             topics = await admin.describe_topics(sorted(topology.readers()))
             ranges = {topic.name: await admin.offsets(topic) for topic in topics}
-            # Each round takes the input through one more sub-topology.
-            self._catch_up = self._catch_up or CatchUp(len(topology.split()), inf)
-            if not self._catch_up.observe(positions_of(self.query.id, committed, ranges), time.monotonic()):
+            self._catch_up = self._catch_up or CatchUp(stages_of(self._application_id, topology.split()))
+            if not self._catch_up.observe(Offsets(committed=committed, ranges=ranges), time.monotonic()):
                 return False
             self._caught_up_at = time.monotonic()
         # A commit writes the stores after the offsets, so one that began earlier has to end first.

@@ -182,7 +182,7 @@ async def _check_contracts(sink: Relation, cluster: Cluster) -> None:
         if uses_registry(layout.format) or not cluster.schemas.has_registry:
             continue
         subject = topic_subject(sink.topic, layout.part)
-        if (found := await _write_rule(subject, cluster)) is not None:
+        if (found := await _write_rule(subject, cluster, is_optional=True)) is not None:
             schema_id, rule = found
             raise SqlError(
                 f"{layout.option} would bypass rule {rule!r} of the subject {subject}; write the "
@@ -191,14 +191,20 @@ async def _check_contracts(sink: Relation, cluster: Cluster) -> None:
 
 
 async def check_contracts_kept(old: Relation, new: Relation, cluster: Cluster) -> None:
-    """Refuse to move a result to a topic whose subject lacks the rules of its old one."""
+    """Refuse to move a result to a topic whose subject lacks the rules of its old one.
+
+    If either has a registered schema, a registry that cannot be asked rejects the statement.
+    """
+    registered = {
+        layout.part for relation in (old, new) for layout in layouts_of(relation) if uses_registry(layout.format)
+    }
     for layout in layouts_of(new):
         if layout.format.schema_id is not None or not cluster.schemas.has_registry:
             continue
         old_subject = topic_subject(old.topic, layout.part)
         new_subject = topic_subject(new.topic, layout.part)
-        found = await _write_rule(old_subject, cluster)
-        if found is not None and await _write_rule(new_subject, cluster) is None:
+        found = await _write_rule(old_subject, cluster, is_optional=layout.part not in registered)
+        if found is not None and await _write_rule(new_subject, cluster, is_optional=False) is None:
             _, rule = found
             raise SqlError(
                 f"the new topic of {new.name} would bypass rule {rule!r} of the subject {old_subject}; register its "
@@ -206,13 +212,19 @@ async def check_contracts_kept(old: Relation, new: Relation, cluster: Cluster) -
             )
 
 
-async def _write_rule(subject: str, cluster: Cluster) -> tuple[int, str | None] | None:
-    """Return the id of a subject's latest schema and its first rule for writers, if the registry has one."""
+async def _write_rule(subject: str, cluster: Cluster, *, is_optional: bool) -> tuple[int, str | None] | None:
+    """Return the id of a subject's latest schema and its first rule for writers, if the registry has one.
+
+    Raises ``SqlError`` if the registry cannot be asked, unless the check ``is_optional``.
+    """
     try:
         async with asyncio.timeout(CONTRACT_LOOKUP_SECONDS):
             latest = await cluster.schemas.find(subject, None)
-    except (SqlError, TimeoutError):
-        return None
+    except (SqlError, TimeoutError) as error:
+        if is_optional:
+            return None
+        reason = str(error) or "the registry has not answered in time"
+        raise SqlError(f"the rules of the subject {subject} cannot be checked: {reason}") from error
     if latest is None or not (enabled := rules.steps(latest.rules, "WRITE")):
         return None
     return latest.id, enabled[0].rule.name

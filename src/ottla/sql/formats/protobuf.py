@@ -21,6 +21,8 @@ from ottla.sql.formats.foreign_schemas import ONEOF, ForeignSchema, rewritten
 from ottla.sql.formats.layout import Layout
 
 _NATIVE_MAP: Final = "<map>"
+_ONLY_FIELD: Final = "value"
+"""The column for a message that stands for one value, such as ``StringValue``: this format has no unwrapped columns."""
 _NULLABLES: Final[Mapping[str | None, Nullables]] = {None: "zero", "OPTIONAL": "optional", "WRAPPER": "wrapper"}
 
 
@@ -34,6 +36,8 @@ def decoder(schema: RegisteredSchema, message: tuple[int, ...]) -> Convert:
     names = proto_names(schema.text, schema.references)
     data_type = _type_of(names, message_at(names.file, message))
     decode, convert = protobuf_reader(schema, message), protobuf_value_reader(data_type)
+    if data_type.kind != "struct":
+        return lambda payload: {_ONLY_FIELD: convert(decode(payload))}
     group = nullable(_oneof_reader(_with_oneofs(data_type, names)))
     return lambda payload: group(convert(decode(payload)))
 
@@ -43,6 +47,9 @@ def foreign(schema: RegisteredSchema, name: str | None) -> ForeignSchema:
     declared = declared_proto(schema.text, schema.references, name)
     data_type = _type_of(names, declared.record)
     write, restore = protobuf_value_writer(data_type), nullable(_map_restorer(data_type))
+    if data_type.kind != "struct":
+        row_type = DataType("struct", fields=(Field(_ONLY_FIELD, data_type),))
+        return ForeignSchema(row_type, replace(declared, encode=lambda row: declared.encode(write(row[_ONLY_FIELD]))))
     return ForeignSchema(
         _with_oneofs(data_type, names), replace(declared, encode=lambda value: declared.encode(restore(write(value))))
     )

@@ -3,26 +3,44 @@
 from __future__ import annotations
 
 import asyncio
+from collections.abc import Mapping
 from types import SimpleNamespace
 from unittest.mock import AsyncMock, Mock
+
+import pytest
 
 from harness.sql_log import CommandLog
 from ottla.client import OffsetAndMetadata, TopicPartition
 from ottla.sql.execution.persistent_query import RunningQuery
-from ottla.sql.execution.recomputation.catch_up import CatchUp, HeldCatchUp, Input, Position, Wait, longest_wait
+from ottla.sql.execution.recomputation.catch_up import CatchUp, Offsets
 from ottla.sql.operators.topology import topology_of
+from ottla.streams.partitioning import handover
+from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.health import Health
+from ottla.streams.runtime.watermarks.stages import Stage
 
-FIRST, SECOND = Input("A", TopicPartition("source", 0)), Input("B", TopicPartition("a", 0))
+FIRST = Stage(group="first", number=0, inputs=("source",), outputs=("a",), delayed=("a",))
+SECOND = Stage(group="second", number=0, inputs=("a",), outputs=("b",))
+SOURCE, A = TopicPartition("source", 0), TopicPartition("a", 0)
+
+
+def at(offset: int, metadata: Mapping[str, int] | None = None) -> OffsetAndMetadata:
+    return OffsetAndMetadata(offset, checkpoints.encode({}, metadata, 0))
+
+
+def chain(end: int, first: OffsetAndMetadata, second: OffsetAndMetadata) -> Offsets:
+    """The first query writes one record for each that it reads."""
+    ranges = {"source": {0: (0, end)}, "a": {0: (0, first.offset)}}
+    return Offsets(committed={"first": {SOURCE: first}, "second": {A: second}}, ranges=ranges)
 
 
 def seconds_to_catch_up(backlog: int, arriving: int, speeds: tuple[int, int]) -> int | None:
     """Simulate two queries in a row, in records per second. At the switch, little may be left to do."""
-    catch_up = CatchUp(topic_count=2, round_seconds_max=3)
+    catch_up = CatchUp([FIRST, SECOND], wait_seconds_max=3)
     first = second = 0
-    for now in range(500):
+    for now in range(300):
         end = backlog + now * arriving
-        if catch_up.observe({FIRST: Position(first, end), SECOND: Position(second, first)}, now):
+        if catch_up.observe(chain(end, at(first), at(second)), now):
             assert second >= backlog
             assert end - second <= 6 * arriving
             return now
@@ -41,32 +59,52 @@ def test_a_chain_that_is_slower_than_its_input_does_not() -> None:
     assert seconds_to_catch_up(1000, 10, (1000, 9)) is None
 
 
-def test_results_that_are_still_due_count() -> None:
-    assert not CatchUp(1, 3).observe({FIRST: Position(5, 5)}, 0, is_emitting=True)
+def test_an_empty_source_does_not_count_while_its_writer_has_a_backlog() -> None:
+    catch_up = CatchUp([FIRST, SECOND])
+    assert not catch_up.observe(chain(5, at(0), at(0)), 0)
+    assert catch_up.behind is not None
+    assert catch_up.behind.group == "first"
 
 
-def test_a_held_input_counts_once_it_stands_still_behind_inputs_that_have_caught_up() -> None:
-    def first_switch(first_done_at: int, held_from: int, advances_until: int) -> int | None:
-        catch_up = HeldCatchUp(topic_count=2, round_seconds_max=3)
-        for now in range(50):
-            positions = {FIRST: Position(min(now, first_done_at), first_done_at), SECOND: Position(5, 9)}
-            held = {SECOND: min(now, advances_until)} if now >= held_from else {}
-            if catch_up.observe(positions, held, now, is_emitting=False):
-                return now
-        return None
+@pytest.mark.parametrize("is_own", [True, False], ids=["behind a query", "behind another application"])
+@pytest.mark.parametrize(
+    ("hold", "metadata", "expected"),
+    [
+        (None, {"unfinished": 1}, False),
+        (None, {"upstream:awaited": 90, "upstream:reached": 40}, False),
+        (None, {"upstream:awaited": 90, "upstream:reached": 90}, True),
+        (70, {"upstream:awaited": 90, "upstream:reached": 40}, False),
+        (70, {"upstream:awaited": 90, "upstream:reached": 70}, True),
+    ],
+)
+def test_results_count_unless_a_hold_delays_them(
+    hold: int | None, metadata: dict[str, int], *, expected: bool, is_own: bool
+) -> None:
+    holds = {} if hold is None else {"pairs:holds": 1, "pairs:held-from": hold}
+    catch_up = CatchUp([FIRST, SECOND] if is_own else [SECOND], awaits_advances=True)
+    assert catch_up.observe(chain(5, at(5, holds), at(5, metadata)), 0, [] if is_own else [FIRST]) is expected
 
-    assert first_switch(first_done_at=20, held_from=0, advances_until=0) == 23
-    assert first_switch(first_done_at=0, held_from=10, advances_until=0) == 13
-    assert first_switch(first_done_at=0, held_from=0, advances_until=30) == 33
-    assert first_switch(first_done_at=0, held_from=50, advances_until=0) is None
+
+@pytest.mark.parametrize("processed", [4, 5])
+def test_a_repartitioned_input_counts_when_its_copy_is_processed(processed: int) -> None:
+    copy = TopicPartition("second-ottla-a-repartition", 0)
+    committed = {A: at(5, handover.for_forwarding_task({})), copy: at(processed)}
+    offsets = Offsets(committed={"second": committed}, ranges={"a": {0: (0, 5)}, copy.topic: {0: (0, 5)}})
+    assert CatchUp([SECOND]).observe(offsets, 0) is (processed == 5)
 
 
-def test_the_switch_waits_for_the_largest_backlog_before_any_held_input() -> None:
-    positions = {FIRST: Position(0, 5), SECOND: Position(1, 9)}
-    assert longest_wait(positions, ()) == Wait("B", 8)
-    assert longest_wait(positions, {SECOND}) == Wait("A", 5)
-    assert longest_wait(positions | {FIRST: Position(5, 5)}, {SECOND}) == Wait("B", 8, is_held=True)
-    assert longest_wait({FIRST: Position(5, 5)}, ()) is None
+@pytest.mark.parametrize("processed", [4, 5])
+def test_records_on_a_cycle_count(processed: int) -> None:
+    left = Stage(group="join", number=0, inputs=("source", "responses"), outputs=("requests", "b"))
+    right = Stage(group="join", number=1, inputs=("requests",), outputs=("responses",))
+    positions = {"source": 5, "requests": 5, "responses": processed}
+    committed = {TopicPartition(topic, 0): at(offset) for topic, offset in positions.items()}
+    offsets = Offsets(committed={"join": committed}, ranges={topic: {0: (0, 5)} for topic in positions})
+    assert CatchUp([left, right], awaits_advances=True).observe(offsets, 0) is (processed == 5)
+
+
+def test_deleted_records_are_no_backlog() -> None:
+    assert CatchUp([SECOND]).observe(Offsets(committed={"second": {}}, ranges={"a": {0: (7, 7)}}), 0)
 
 
 async def test_a_table_is_ready_for_pull_queries_once_it_has_the_input_of_its_start_while_more_arrives() -> None:

@@ -266,3 +266,15 @@ async def test_confluents_protobuf_serializer_agrees(topic: Topic) -> None:
     row = await topic.read(relation, data)
     assert row == [-(2**31), {"tea": {"AMOUNT": 2}}, {"AT": -1000, "CASH": False}, None]
     assert theirs.ProtobufDeserializer(Order)((await topic.writer(relation)).serialize(row), context) == order
+
+
+async def test_a_protobuf_wrapper_is_one_column(topic: Topic) -> None:
+    wrapper = 'syntax = "proto3"; package google.protobuf; message StringValue { string value = 1; }'
+    for part in ("key", "value"):
+        topic.client.register(f"{topic.name}-{part}", wrapper, "PROTOBUF")
+    keyed = await topic.create("KEY_FORMAT='PROTOBUF', VALUE_FORMAT='JSON'", "n INT")
+    assert keyed.columns == columns_of("value STRING KEY, n INT")
+    relation = await topic.create("VALUE_FORMAT='PROTOBUF'")
+    data = (await topic.writer(relation)).serialize(["tea"])
+    assert data.endswith(b"\x0a\x03tea")
+    assert await topic.read(relation, data) == ["tea"]

@@ -43,8 +43,8 @@ def _cause(wait: Wait, catalog: Catalog) -> str:
         return "a query with topics that you may not describe"
     if query.id in catalog.paused:
         return f"{query.id}, which is paused: RESUME it"
-    if wait.is_held:
-        return f"{query.id}, whose watermark is held back. It counts as caught up once it stands still"
+    if not wait.lag:
+        return f"{query.id}, which has results to emit"
     return f"{query.id}, which has about {wait.lag:,} records to read"
 
 
