@@ -10,6 +10,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, Converter, DataType, PermanentError, Setting, Type
+from ottla.connect.converters.changed_columns import describe_changed_columns
 from ottla.connect.converters.key_losses import KeyLoss
 from ottla.formats.avro_bytes import with_bytes_form
 from ottla.formats.contracts.enforcement import with_read_rules
@@ -21,7 +22,7 @@ from ottla.formats.registry.readers import SchemaReaders, locate
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.serializer import SUBJECTS, Declared, SchemaSerializer, SerializerOptions, framed_writer
 from ottla.formats.types.conversion import Convert
-from ottla.formats.types.registered import typed_reader
+from ottla.formats.types.registered import schema_type, typed_reader
 from ottla.settings.errors import InvalidSettingsError
 
 _FULL_NAMES: Final = {"url": "schema.registry.url"}
@@ -145,8 +146,22 @@ class RegistryConverter(Converter):
         except RegistryClientError as error:
             if error.status != HTTPStatus.CONFLICT:
                 raise
-            remedy = f"if its consumers allow the change, set the compatibility level of {subject} to NONE and restart"
-            raise IncompatibleSchemaError(f"{error}; {remedy}") from error
+            cause = self._changed_columns(subject, declared)
+            problem = str(error) if cause is None else f"{cause}, which the registry refuses: {error}"
+            remedy = (
+                f"if its consumers allow the change, set the compatibility level of {subject} to NONE with "
+                f"`ottla schema config {subject} --set NONE`, and restart the task. It resumes after its last commit"
+            )
+            raise IncompatibleSchemaError(f"{problem}; {remedy}") from error
+
+    def _changed_columns(self, subject: str, refused: Declared) -> str | None:
+        """Both types are read from schemas of this kind, so that they differ only where the registry sees it."""
+        try:
+            latest = self._registry.latest(subject)
+            registered = schema_type(latest.type, latest.text, latest.references)
+            return describe_changed_columns(registered, schema_type(self.kind, refused.text, {}))
+        except (RegistryClientError, ValueError):
+            return None  # The registry's own error remains.
 
     def _registered(self, subject: str) -> RegisteredSchema | None:
         if self._choice.schema_id is not None:

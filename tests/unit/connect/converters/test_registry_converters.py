@@ -273,5 +273,6 @@ def test_change_events_stay_compatible_when_columns_become_required(
     assert round_trip({"id": 1, "a": "x"}, a=text) == {"id": 1, "a": "x"}
     assert round_trip({"id": 1, "a": "x", "b": "y"}, a=text, b=text) == {"id": 1, "a": "x", "b": "y"}
     assert "only with optional columns" in caplog.text
-    with pytest.raises(PermanentError, match=f"set the compatibility level of {topic}-value to NONE"):
+    with pytest.raises(PermanentError, match=f"ottla schema config {topic}-value --set NONE") as raised:
         round_trip({"id": 1, "a": 5}, a=DataType("int32"))
+    assert str(raised.value).startswith("the column a of shop.t has changed from STRING to INTEGER, ")

@@ -35,6 +35,8 @@ def test_the_connectors_accept_every_setting(source_url: str, target_url: str) -
         parsed = ConnectorConfig(config)
         assert [error for error in parsed.errors if "pip install" not in error.reason] == []
         assert parsed.warnings == []
+        # A registry could refuse a column's new type, which stops all tables.
+        assert {parsed.converters[part].class_name.rpartition(".")[2] for part in ("key", "value")} == {"JsonConverter"}
 
 
 def test_no_part_of_a_password_is_shown_however_it_is_written() -> None:
