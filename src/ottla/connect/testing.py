@@ -10,7 +10,7 @@ The configuration is validated as the REST API does it. Errors are raised, not r
 import time
 from abc import ABC, abstractmethod
 from collections import Counter
-from collections.abc import Generator, Iterable, Mapping, Sequence
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
 from typing import Any, Self, cast
 from uuid import uuid4
 
@@ -43,6 +43,8 @@ class MemoryTopics:
 
     def __init__(self, partitions: int = 1) -> None:
         self.partitions = partitions
+        self.groups: dict[str, dict[TopicPartition, int]] = {}
+        """The committed offsets of consumer groups, which a test may set."""
         self._ids: dict[str, str] = {}
         self._records: dict[str, list[StoredRecord]] = {}
         self._starts: dict[str, Counter[int]] = {}
@@ -91,6 +93,12 @@ class MemoryTopics:
             starts={number: self._starts[topic][number] for number in numbers},
             ends={number: self._ends[topic][number] for number in numbers},
         )
+
+    def group_offsets(self, topics: Collection[str]) -> dict[str, dict[TopicPartition, int]]:
+        return {
+            group: {place: offset for place, offset in offsets.items() if place.topic in topics}
+            for group, offsets in self.groups.items()
+        }
 
     def keeps_all_keys(self, topic: str) -> bool:
         del topic

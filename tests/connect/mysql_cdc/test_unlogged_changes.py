@@ -246,16 +246,15 @@ def test_a_replica_logs_cascades_only_if_its_primary_does(native_foreign_keys: s
         replica_of(primary, {"innodb-native-foreign-keys": "OFF"}) as replica,
         CdcDatabase(primary) as database,
     ):
-        database.sql(*FAMILY, "INSERT INTO child VALUES (20, 2)")
+        database.sql(*FAMILY, "INSERT INTO child VALUES (20, 2), (21, 2)")
         replica.catch_up()
         source = database.source({"database.port": str(replica.server.port)})
-        source.read(6)
+        source.read(7)
         database.sql("DELETE FROM parent WHERE id = 2")
-        records = read_until(source, lambda record: record.topic.endswith(".child") and record.value is None)
-    (delete,) = (
-        record for record in records if record.topic.endswith(".child") and (record.value or {}).get("op") == "d"
-    )
-    assert (delete.value["source"]["snapshot"] == "incremental") == is_backfilled
+        records = read_until(source, lambda record: record.key == {"id": 21} and record.value is None)
+    events = [record.value for record in records if record.topic.endswith(".child") and record.value]
+    assert [(event["op"], event["before"]["id"]) for event in events] == [("d", 20), ("d", 21)]
+    assert {event["source"]["snapshot"] == "incremental" for event in events} == {is_backfilled}
 
 
 def test_the_status_names_an_unsigned_number_that_has_become_negative(database: CdcDatabase) -> None:

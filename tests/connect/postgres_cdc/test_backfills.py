@@ -1,14 +1,20 @@
 """A topic converges with its table after changes that have no events, or the status says why it cannot."""
 
+import itertools
 import json
 import random
-from collections.abc import Iterator, Mapping
-from typing import Any
+import subprocess
+import sys
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import closing
+from typing import Any, NoReturn
 
 import pytest
 
 from harness.postgres_cdc.database import CdcDatabase, changes, read_until
-from ottla.client import ErrorCode, KafkaError, ProducerRecord
+from ottla.client import ErrorCode, KafkaError, ProducerRecord, TopicPartition
+from ottla.connect.api import PermanentError
+from ottla.connect.connectors.debezium.comparison.index import TopicIndex, temporary_database
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.testing import MemoryTopics, SourceTester
 from ottla.testing import KafkaBroker
@@ -82,6 +88,15 @@ def reset(database: CdcDatabase, source: SourceTester, missed: str, **changed: s
     return source, records + database.drain(source)
 
 
+def catch_up(database: CdcDatabase, source: SourceTester, group: str) -> list[Any]:
+    """Commit the end of the topic for a consumer group, and return the events with which the connector answers."""
+    extent = source.topics.extent(TOPIC)
+    assert extent is not None
+    source.topics.groups[group] = {TopicPartition(TOPIC, number): end for number, end in extent.ends.items()}
+    source.restart()  # It looks at the groups at once.
+    return read_until(source, changes) + database.drain(source)
+
+
 def status(source: SourceTester) -> str:
     source.poll()
     return source.waiting or ""
@@ -153,7 +168,50 @@ def test_the_old_keys_are_deleted_and_the_rows_come_last_after_a_change_of_the_k
     source, records = reset(database, start(database), "ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, n)")
     assert copy_of(source.topics) == database.sql("SELECT * FROM t ORDER BY id")
     assert [operation for operation, _ in changes(records)] == ["r"] * 6 + ["d"] * 6 + ["r"] * 6
-    assert "a sink may apply an older record last" in status(source), "partitions have no order"
+    assert status(source) == ""
+    assert changes(catch_up(database, source, "sink")) == [("r", {"id": n, "n": 0}) for n in range(1, 7)]
+
+
+def test_each_consumer_group_gets_the_rows_again_once_it_has_read_the_deletes_of_the_old_keys(
+    database: CdcDatabase,
+) -> None:
+    database.sql(TABLE)
+    source = start(database)
+    source.topics.groups["slow"] = {TopicPartition(TOPIC, 0): 0}
+    database.sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, n)")
+    database.drain(source)
+
+    def copy_by_id(partitions: list[int], since: int = 0) -> set[int]:
+        """Return the rows of a sink that has kept its own key, and that gets a partition's backlog at once."""
+        records = source.topics.records(TOPIC)
+        backlog = sorted(records[:since], key=lambda record: partitions.index(record.partition))
+        last = {payload(record.key)["id"]: payload(record.value) for record in backlog + records[since:]}
+        return {number for number, event in last.items() if event and event["after"]}
+
+    lag = len(source.topics.records(TOPIC))
+    orders = [list(order) for order in itertools.permutations(range(3))]
+    assert any(copy_by_id(order, lag) != set(range(1, 7)) for order in orders), "the order of partitions matters"
+    assert len(changes(catch_up(database, source, "quick"))) == 6
+    source.restart()
+    assert database.drain(source) == [], "one group has had the rows, and the other is still behind"
+    assert len(changes(catch_up(database, source, "slow"))) == 6
+    assert all(copy_by_id(order, lag) == set(range(1, 7)) for order in orders)
+    assert (status(source), [offset for _, offset in source.offsets if "moved_keys" in offset]) == ("", [])
+
+
+class HiddenGroups(MemoryTopics):
+    def group_offsets(self, topics: Collection[str]) -> NoReturn:
+        raise KafkaError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"denied for {topics}")
+
+
+def test_the_status_names_moved_keys_if_the_connector_may_not_describe_the_groups(database: CdcDatabase) -> None:
+    database.sql(f"{TABLE}; {SIGNALS}")
+    source = database.streaming(WITH_SIGNALS, topics=HiddenGroups(3))
+    database.sql("ALTER TABLE t DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (id, n)")
+    read_until(source, lambda _: "keys have moved to other partitions" in (source.waiting or ""))
+    database.sql(SNAPSHOT_SIGNAL)
+    database.drain(source)
+    assert status(source) == ""
 
 
 @pytest.mark.parametrize(
@@ -230,7 +288,7 @@ def test_a_key_of_a_wider_type_is_the_same_key_after_an_offset_reset(database: C
     database.sql(TABLE)
     source, records = reset(database, start(database), "ALTER TABLE t ALTER id TYPE bigint; DELETE FROM t WHERE id = 3")
     assert [row["id"] for operation, row in changes(records) if operation == "d"] == [3]
-    assert "keys have moved to other partitions" in status(source)
+    assert len(changes(catch_up(database, source, "sink"))) == 5
 
 
 def test_a_row_follows_the_delete_of_its_key_in_another_unit(database: CdcDatabase) -> None:
@@ -267,7 +325,7 @@ def test_a_row_follows_the_delete_of_a_key_that_differs_only_in_case(database: C
     database.sql("CREATE TABLE t (id text PRIMARY KEY); INSERT INTO t VALUES ('a')")
     source, records = reset(database, start(database), "UPDATE t SET id = 'A'")
     assert changes(records) == [("r", {"id": "A"}), ("d", {"id": "a"}), ("r", {"id": "A"})]
-    assert status(source) == "", "these are two keys, and neither has moved"
+    assert not any("moved_keys" in offset for _, offset in source.offsets), "these are two keys, and neither has moved"
 
 
 def test_a_stale_key_is_deleted_although_its_column_can_no_longer_hold_it(database: CdcDatabase) -> None:
@@ -291,7 +349,7 @@ def test_a_key_with_another_scale_replaces_the_old_one(
     database.sql(f"ALTER TABLE t ALTER id TYPE numeric(5, {scales[1]})")
     assert "".join(operation for operation, _ in changes(database.drain(source))) == "rrddrr"
     assert len(copy_of(source.topics)) == 2
-    assert "keys have moved to other partitions" in status(source)
+    assert len(changes(catch_up(database, source, "sink"))) == 2
 
 
 @pytest.mark.parametrize(
@@ -506,6 +564,47 @@ def test_a_backfill_emits_only_the_differences(
     assert status(source) == ""
 
 
+@pytest.mark.parametrize("step", ["put", "confirm", "put_pending"], ids=["topic", "table", "deletes"])
+def test_a_full_temporary_disk_holds_up_only_the_deletes(
+    database: CdcDatabase, monkeypatch: pytest.MonkeyPatch, step: str
+) -> None:
+    def fill_disk(*_: object, **__: object) -> None:
+        with closing(temporary_database()) as full:
+            full.executescript("PRAGMA max_page_count = 1; CREATE TABLE more (pages)")
+
+    database.sql(TABLE)
+    source = start(database, SMALL)
+    with monkeypatch.context() as patch:
+        patch.setattr(TopicIndex, step, fill_disk)
+        database.sql(REPLACE_BY_COPY.format("UPDATE copy SET n = 1 WHERE id = 2; DELETE FROM copy WHERE id = 4"))
+        read_until(source, lambda _: "database or disk is full" in (source.waiting or ""))
+        assert "the backfill of public.t cannot proceed" in (source.waiting or "")
+        database.sql("INSERT INTO t VALUES (7, 0)")
+        read_until(source, lambda _: {(2, 1), (4, 0), (7, 0)} <= set(copy_of(source.topics)))
+    database.drain(source)
+    assert (copy_of(source.topics), status(source)) == (database.sql("SELECT * FROM t ORDER BY id"), "")
+
+
+def test_a_type_that_the_registry_refuses_is_named_and_no_change_is_lost(
+    database: CdcDatabase, registry_url: str
+) -> None:
+    database.sql(f"{TABLE}; CREATE TABLE u (id int PRIMARY KEY)")
+    source = start(database, {"value.converter": "AvroConverter", "value.converter.schema.registry.url": registry_url})
+    database.sql("ALTER TABLE t ALTER n TYPE text")
+    for number in (7, 8):
+        database.sql(f"INSERT INTO t VALUES ({number}, '01'); DELETE FROM t WHERE id = {number}")
+        database.sql(f"INSERT INTO u VALUES ({number})")
+    with pytest.raises(PermanentError) as raised:
+        database.drain(source)
+    assert str(raised.value).startswith(f"the column n of {TOPIC} has changed from INTEGER to STRING, ")
+    _, remedy, _ = str(raised.value).rsplit("`", 2)
+    subprocess.run([sys.executable, "-m", *remedy.split(), "--registry", registry_url], check=True, timeout=120)
+    source.restart()
+    streamed = [(operation, row["id"]) for operation, row in changes(database.drain(source)) if operation != "r"]
+    assert streamed == [(operation, number) for number in (7, 8) for operation in "cdc"]
+    assert status(source) == ""
+
+
 def test_a_table_that_cannot_be_read_does_not_hold_up_the_comparison_of_another(
     database: CdcDatabase, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -564,6 +663,15 @@ def test_the_status_names_tables_whose_topics_have_the_same_name(database: CdcDa
     source.restart({"topic.naming.strategy": "io.debezium.schema.SchemaUnicodeTopicNamingStrategy"})
     database.drain(source)
     assert status(source) == ""
+
+
+def test_a_signal_replaces_one_whose_condition_fails(database: CdcDatabase) -> None:
+    database.sql(f"{TABLE}; {SIGNALS}")
+    source = start(database, WITH_SIGNALS)
+    database.sql(SNAPSHOT_SIGNAL.replace("]}", '], "additional-condition": "typo = 1"}'))
+    read_until(source, lambda _: "cannot proceed" in (source.waiting or ""))
+    database.sql(SNAPSHOT_SIGNAL.replace("]}", '], "additional-condition": "id = 1"}'))
+    assert [row for operation, row in changes(database.drain(source)) if operation == "r"] == [{"id": 1, "n": 0}]
 
 
 def test_the_status_names_null_values_and_invalid_signals(database: CdcDatabase) -> None:

@@ -16,7 +16,9 @@ pytest.importorskip("psycopg", reason="the postgres extra is not installed")
 
 PLAIN = "CREATE TABLE {t} (id int PRIMARY KEY, a int, b int); INSERT INTO {t} VALUES (1, 10, 100), (2, 20, 200);"
 DEFERRABLE = PLAIN.replace("PRIMARY KEY", "PRIMARY KEY DEFERRABLE") + "ALTER TABLE {t} REPLICA IDENTITY FULL"
-TWINS = PLAIN + "CREATE TABLE {t}_other (LIKE {t} INCLUDING ALL); INSERT INTO {t}_other VALUES (2, 0, 0), (3, 0, 0);"
+TWO_TABLES = (
+    PLAIN + "CREATE TABLE {t}_other (LIKE {t} INCLUDING ALL); INSERT INTO {t}_other VALUES (2, 0, 0), (3, 0, 0);"
+)
 SWAP = (
     "ALTER TABLE {t} RENAME TO {t}_swap; ALTER TABLE {t}_other RENAME TO {t}; ALTER TABLE {t}_swap RENAME TO {t}_other"
 )
@@ -57,9 +59,9 @@ BACKFILLED = {
         PLAIN, ["ALTER TABLE {t} RENAME TO {t}_x; UPDATE {t}_x SET a = 0; ALTER TABLE {t}_x RENAME TO {t}"]
     ),
     "moved_in": Case(PLAIN + "ALTER TABLE {t} SET SCHEMA elsewhere", ["ALTER TABLE elsewhere.{t} SET SCHEMA public"]),
-    "swapped": Case(TWINS, [UPDATE, "DELETE FROM {t} WHERE id = 2", SWAP]),
-    "swapped_and_back": Case(TWINS, [SWAP, UPDATE, SWAP]),
-    "created_and_swapped": Case("SELECT", [TWINS, SWAP]),
+    "swapped": Case(TWO_TABLES, [UPDATE, "DELETE FROM {t} WHERE id = 2", SWAP]),
+    "swapped_and_back": Case(TWO_TABLES, [SWAP, UPDATE, SWAP]),
+    "created_and_swapped": Case("SELECT", [TWO_TABLES, SWAP]),
     "created_again": Case(
         PLAIN, ["DROP TABLE {t}", "CREATE TABLE {t} (id int PRIMARY KEY); INSERT INTO {t} VALUES (2)"]
     ),
@@ -279,7 +281,7 @@ def test_a_table_that_is_restored_keeps_the_key_of_its_topic_until_it_has_its_ow
 
 
 def test_ddl_during_a_backfill_starts_it_over(database: CdcDatabase) -> None:
-    database.sql(TWINS.format(t="t") + "INSERT INTO t SELECT generate_series(10, 30), 1, 1")
+    database.sql(TWO_TABLES.format(t="t") + "INSERT INTO t SELECT generate_series(10, 30), 1, 1")
     settings = {"incremental.snapshot.chunk.size": "2", "max.batch.size": "1"}
     copy = Copy(database, "FOR ALL TABLES", settings)
     database.sql("ALTER TABLE t ALTER a TYPE int USING a * 2")

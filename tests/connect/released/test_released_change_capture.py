@@ -61,11 +61,13 @@ def bootstrap(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
     directory = tmp_path_factory.mktemp("release")
     unpack(request.param, directory)
     notes = json.loads((directory / "databases.json").read_text())
-    options = ("--config", "server.properties", "--services", "connect")
+    options = ("--config", "server.properties", "--services", "connect", "--log-level", "info")
     with matching_server(programs(), notes, WHILE_STOPPED) as postgres, matching_mariadb(program(), notes) as mariadb:
         write_places(directory, postgres=postgres.port, mariadb=mariadb.port)
         with started(directory, *options, lines=2, cwd=directory) as (_, addresses):
             yield addresses["bootstrap"]
+    # A comparison that finds no difference emits nothing, so only the log shows it.
+    assert "backfilling a table" not in (directory / "log").read_text()
 
 
 @pytest.mark.parametrize("database", TOPICS)

@@ -33,7 +33,6 @@ INSPECTION_SECONDS = 61
 QUIET_ROUNDS = 3
 ERRORS_MAX = 8
 """After so many failures in a row, restarts do not help."""
-MOVED_KEYS = "may differ from the table: keys have moved to other partitions"
 _numbers = itertools.count(1)
 
 
@@ -252,10 +251,6 @@ class Trial:
             return True
         if found is not None and not _names(status, table.name):
             raise CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
-        if found is None and "change_key" in self._history.kinds and f".{table.name} {MOVED_KEYS}" in status:
-            # The sinks tell the old key from the new one, so they are judged all the same.
-            self.causes.append(f"the source reports: the topic {MOVED_KEYS}")
-            return True
         entries = "; ".join(entry for entry in status.split("; ") if _names(entry, table.name))
         self._excuse("the source reports", entries, EXCUSES if table.key else EXCUSES | KEYLESS_EXCUSES)
         return False

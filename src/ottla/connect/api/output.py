@@ -1,11 +1,11 @@
 """What a source has written, for one that keeps its topics equal to something else and has to delete what is gone."""
 
-from collections.abc import Callable, Generator, Hashable, Mapping
+from collections.abc import Callable, Collection, Generator, Hashable, Mapping
 from typing import Any, Literal, Protocol
 
 from msgspec import Struct
 
-from ottla.client import ConsumerRecord
+from ottla.client import ConsumerRecord, TopicPartition
 from ottla.connect.api.records import SinkRecord, SourceRecord
 from ottla.formats.types.model import DataType
 
@@ -27,6 +27,13 @@ class Topics(Protocol):
 
     def extent(self, topic: str) -> TopicExtent | None:
         """Return None if the topic does not exist."""
+        ...
+
+    def group_offsets(self, topics: Collection[str]) -> Mapping[str, Mapping[TopicPartition, int]]:
+        """Return the committed offsets of each consumer group in these topics.
+
+        A partition that is assigned to a member and has no offset yet has 0. It raises if groups may be hidden.
+        """
         ...
 
     def keeps_all_keys(self, topic: str) -> bool:
@@ -87,10 +94,6 @@ class SourceOutput(Protocol):
 
     def destination(self, record: SourceRecord) -> str | None:
         """Return the topic that a record would be written to, or None if it would be dropped or skipped."""
-        ...
-
-    def decode_key(self, stored: StoredRecord) -> tuple[Any, DataType | None]:
-        """Return the key of a record and its schema."""
         ...
 
     def decode(self, stored: StoredRecord) -> SinkRecord:

@@ -52,6 +52,9 @@ class ConverterView:
             prefix = f"{part}.converter"
             settings = {**config.text, **{f"{prefix}.{name}": value for name, value in _ONLY_LOOKS_UP.items()}}
             self._converter = ConverterConfig(settings, prefix, is_key=self._is_key, stored=True).converter()
+        self._schema = b""
+        self._prefix = b""
+        """How JsonConverter begins a value with the latest schema, which is most of a change event's bytes."""
         self._from_record = getattr(self._converter, "from_record", None)
 
     def read(self, stored: StoredRecord) -> tuple[bytes | None, Hashable]:
@@ -89,9 +92,13 @@ class ConverterView:
     def _parse(self, topic: str, data: bytes | None, headers: Headers) -> tuple[bytes | None, Hashable]:
         if data is None or (self._is_json and not self._has_schemas):
             return data, None
+        if self._prefix and data.startswith(self._prefix) and data.endswith(b"}"):
+            return data[len(self._prefix) : -1], self._schema
         if self._is_json and not (self._is_key and _DECIMAL in data):
             parts = _decode_with_schema(data)
-            return bytes(parts.payload), bytes(parts.schema)
+            self._schema = bytes(parts.schema)
+            self._prefix = b"" if self._is_key else b'{"schema":%b,"payload":' % self._schema
+            return bytes(parts.payload), self._schema
         if self._from_record is not None and headers:
             return self._encode(*self._from_record(topic, data, headers))
         return self._encode(*self._converter.from_bytes(topic, data))

@@ -1,12 +1,12 @@
 """Implements ``SourceOutput``, and ``Topics`` for a real cluster. Clients are only opened when a task needs them."""
 
 import time
-from collections.abc import Generator, Iterable, Iterator, Mapping
+from collections.abc import Collection, Generator, Iterable, Iterator, Mapping
 from contextlib import closing
-from itertools import chain
+from itertools import chain, repeat
 from typing import Any, Final
 
-from ottla.client import ConfigResource, ErrorCode, KafkaError, TopicPartition
+from ottla.client import ConfigResource, ConsumerRecord, ErrorCode, KafkaError, RecordBatch, TopicPartition
 from ottla.client._internal import applicable
 from ottla.client.sync import Admin, Consumer
 from ottla.connect.api.output import JsonView, StoredRecord, TopicExtent, Topics
@@ -15,7 +15,6 @@ from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.tasks.json_view import ConverterView
 from ottla.connect.tasks.pipeline import Pipeline
 from ottla.formats.framing import Part
-from ottla.formats.types.model import DataType
 
 _READ_RECORDS: Final = 1000
 _TRANSACTION_SECONDS: Final = 0.02
@@ -57,9 +56,6 @@ class TaskOutput:
     def destination(self, record: SourceRecord) -> str | None:
         return self._pipeline.destination(record)
 
-    def decode_key(self, stored: StoredRecord) -> tuple[Any, DataType | None]:
-        return self._pipeline.decode_key(stored)
-
     def decode(self, stored: StoredRecord) -> SinkRecord:
         return self._pipeline.decode(stored)
 
@@ -92,6 +88,26 @@ class KafkaTopics:
             ends={partition: end for partition, (_, end) in offsets.items()},
         )
 
+    def group_offsets(self, topics: Collection[str]) -> dict[str, dict[TopicPartition, int]]:
+        admin = self._started_admin()
+        # Without Describe on the cluster, the list of groups is silently incomplete. This request needs the same right.
+        admin.list_reassignments()
+        names = [group.group_id for group in admin.list_groups() if group.type != "share"]
+        found = {}
+        for name, group in admin.describe_groups(names).items():
+            if isinstance(group, KafkaError):
+                if group.code is ErrorCode.GROUP_ID_NOT_FOUND:
+                    continue
+                raise group
+            offsets = {place: 0 for member in group.members for place in member.assignment if place.topic in topics}
+            for place, committed in admin.group_offsets(name).items():
+                if place.topic in topics:
+                    if isinstance(committed, KafkaError):
+                        raise committed
+                    offsets[place] = committed.offset
+            found[name] = offsets
+        return found
+
     def keeps_all_keys(self, topic: str) -> bool:
         resource = ConfigResource("topic", topic)
         values = self._started_admin().describe_configs([resource], names=["cleanup.policy"])[resource]
@@ -114,7 +130,7 @@ class KafkaTopics:
                 place: range(offsets.start, min(offsets.stop, stable[place])) for place, offsets in unread.items()
             }
             with closing(consumer.read_ranges(ranges, skip_deleted=True)) as batches:
-                yield from _bounded_lists(chain.from_iterable(batches))
+                yield from _bounded_lists(chain.from_iterable(map(_records, batches)))
             rests = {place: offsets[len(ranges[place]) :] for place, offsets in unread.items()}
             unread = {place: offsets for place, offsets in rests.items() if offsets}
             if unread:
@@ -142,6 +158,12 @@ class KafkaTopics:
             )
             self._consumer.start()
         return self._consumer
+
+
+def _records(batch: RecordBatch) -> Iterator[StoredRecord]:
+    """Unlike ``batch.records``, the columns parse the headers that all change events have in common only once."""
+    place = repeat(batch.topic), repeat(batch.partition)
+    return map(ConsumerRecord, *place, batch.offsets, batch.timestamps, batch.keys, batch.values, batch.headers)
 
 
 def _bounded_lists(records: Iterable[StoredRecord]) -> Iterator[list[StoredRecord]]:

@@ -157,11 +157,6 @@ class Pipeline:
             return None
         return None if transformed is None else transformed.topic
 
-    def decode_key(self, record: "ConsumerRecord[bytes, bytes]") -> tuple[Any, DataType | None]:
-        if record.headers and self._read_key is not None:
-            return self._read_key(record.topic, record.key, record.headers)
-        return self._key.from_bytes(record.topic, record.key)
-
     def decode(self, record: "ConsumerRecord[bytes, bytes]") -> SinkRecord:
         """Apply only the converters, without the error policy. Raises ``ValueError`` for a bad record."""
         try:

@@ -14,9 +14,9 @@ class Findings:
     def __init__(self, limit: int) -> None:
         self.rows = 0
         self.counts: Counter[Kind] = Counter()
-        self.doubts: Counter[str] = Counter()
+        self.unverified_keys: Counter[str] = Counter()
         """For each reason, the number of keys that cannot be judged."""
-        self.column_doubts: list[str] = []
+        self.unverified_columns: list[str] = []
         """Why a column cannot be judged."""
         self.listed: list[Difference] = []
         self._limit = limit
@@ -61,11 +61,11 @@ class Findings:
     def _verdict(self, otherwise: Verdict) -> Verdict:
         if self.total:
             return "different"
-        return "unknown" if self.doubts or self.column_doubts else otherwise
+        return "unknown" if self.unverified_keys or self.unverified_columns else otherwise
 
     def _reasons(self) -> list[str]:
-        of_keys = [f"{_keys(count)} cannot be judged: {reason}" for reason, count in self.doubts.items()]
-        return of_keys + self.column_doubts
+        of_keys = [f"{_keys(count)} cannot be judged: {reason}" for reason, count in self.unverified_keys.items()]
+        return of_keys + self.unverified_columns
 
 
 def _keys(count: int) -> str:

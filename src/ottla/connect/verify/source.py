@@ -16,7 +16,7 @@ from ottla.client import KafkaError
 from ottla.connect.api import SourceOffset
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.connectors.debezium.comparison.comparison import Comparison, TopicReplacedError, Values
-from ottla.connect.connectors.debezium.comparison.index import TopicIndex, temporary_database
+from ottla.connect.connectors.debezium.comparison.index import TopicIndex, describe_index_error, temporary_database
 from ottla.connect.connectors.debezium.comparison.rules import SameValues
 from ottla.connect.connectors.debezium.comparison.shape import Conversion, NotComparableError, Shape
 from ottla.connect.connectors.debezium.filters import TableId
@@ -65,6 +65,8 @@ def verify_source(task: TaskSpecification, config: ConnectorConfig, control: Con
     ):
         try:
             return _Verification(config, _Sides(control, reader, Conversion(output, reader.events), indexes)).run()
+        except sqlite3.Error as error:
+            raise CannotTell(describe_index_error(error)) from error
         finally:
             output.topics.release()
 
@@ -120,7 +122,7 @@ class _Check:
         if self.has_mismatches:
             self._read_topic(comparison, comparison.follow())
         findings = self.findings
-        findings.column_doubts = [
+        findings.unverified_columns = [
             f"the connector writes null for a value of {table}.{column}: {reason}"
             for (table, column), reason in self._sides.reader.events.incidents.nulled.items()
             if table in self.tables
@@ -133,9 +135,9 @@ class _Check:
             if len(keys) <= SUSPECTS_MAX:
                 keys.add(mismatch.key)
             if mismatch.lacks_history and has_expired:
-                findings.doubts[_RETENTION] += 1
+                findings.unverified_keys[_RETENTION] += 1
             elif mismatch.kind == "extra" and not self._shape.has_deletes:
-                findings.doubts[_NO_DELETES] += 1
+                findings.unverified_keys[_NO_DELETES] += 1
             else:
                 findings.add(decode_json(mismatch.key), mismatch.kind, mismatch.columns)
         self._suspects = keys if len(keys) <= SUSPECTS_MAX else None

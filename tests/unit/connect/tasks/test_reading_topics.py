@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterator
+from contextlib import ExitStack
 from random import Random
 from types import SimpleNamespace
 from typing import Any
@@ -9,7 +10,7 @@ from typing import Any
 import pytest
 
 from ottla.client import TopicPartition
-from ottla.client.sync import Admin, Producer
+from ottla.client.sync import Admin, Consumer, Producer
 from ottla.connect.tasks.output import KafkaTopics
 from ottla.connect.tasks.run import Run, Stopping
 from ottla.connect.verify import topics as verify_topics
@@ -67,3 +68,20 @@ def test_a_verification_merges_partitions_by_time(bootstrap: str, monkeypatch: p
         control.request.timeout_seconds = 0.1
         with pytest.raises(CannotTell, match="cannot be read to its end"):
             list(topics.read(starts, {TopicPartition("merged", 3): 1}))
+
+
+def test_the_groups_of_a_topic_are_those_with_an_offset_or_an_assignment(bootstrap: str) -> None:
+    clients: Any = SimpleNamespace(producer={"bootstrap.servers": bootstrap})
+    place = TopicPartition("watched", 0)
+    with Admin(bootstrap) as admin, ExitStack() as stack, Producer(bootstrap) as producer:
+        topics = KafkaTopics(clients)
+        stack.callback(topics.release)
+        for name in ("watched", "other"):
+            admin.create_topic(name, partitions=1)
+        producer.send("watched", b"v")
+        producer.flush()
+        admin.alter_group_offsets("stopped", {place: 1, TopicPartition("other", 0): 0})
+        config = {"bootstrap.servers": bootstrap, "group.id": "new", "enable.auto.commit": "false"}
+        with Consumer.from_config(config | {"auto.offset.reset": "earliest"}, topics=["watched"]) as consumer:
+            assert consumer.get_many(seconds=60)
+            assert topics.group_offsets({"watched"}) == {"stopped": {place: 1}, "new": {place: 0}}

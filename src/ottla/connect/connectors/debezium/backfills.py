@@ -11,6 +11,7 @@ Invariant: no row of a backfill reaches Kafka before its baseline is taken, and 
 only after the baseline if it was streamed after the backfill was requested.
 """
 
+import sqlite3
 import time
 from collections.abc import Callable, Generator, Iterable, Iterator
 from contextlib import closing
@@ -25,7 +26,7 @@ from ottla.connect.api import SourceRecord
 from ottla.connect.api.output import SourceOutput
 from ottla.connect.connectors.debezium.comparison.comparison import Comparison, TopicReplacedError, Values
 from ottla.connect.connectors.debezium.comparison.destination import Destination, Probe, UnknownDestinationError
-from ottla.connect.connectors.debezium.comparison.index import TopicIndex, temporary_database
+from ottla.connect.connectors.debezium.comparison.index import TopicIndex, describe_index_error, temporary_database
 from ottla.connect.connectors.debezium.comparison.rules import SameRecord
 from ottla.connect.connectors.debezium.comparison.shape import Conversion, NotComparableError
 from ottla.connect.connectors.debezium.comparison.stale_keys import StaleKeys, Turn
@@ -38,9 +39,10 @@ from ottla.connect.connectors.debezium.incremental import (
     RowFilter,
     UnreadableTableError,
 )
+from ottla.connect.connectors.debezium.moved_keys import MovedKeysRepair
+from ottla.connect.connectors.debezium.retries import Retries
 from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Backfill, Baseline, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Row
-from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 
 _REBUILD: Final = f"empty the table's copies, and {SIGNAL_ADVICE}"
@@ -53,18 +55,14 @@ _DROPPED_SHOWN: Final = 5
 _log = get_logger(__name__)
 
 
-class _Failure(Struct, frozen=True):
-    reason: str
-    retry_at: float
-    backoff: Backoff
-
-
 class _Running(Struct):
     table: TableId
     backfill: Backfill
     turns: Generator[Turn, None, None]
     row_filter: RowFilter | None = None
     """It is set while the rows are being read."""
+    index_error: sqlite3.Error | None = None
+    """The row filter has met it. Without a journal, the index cannot be trusted after a failed write."""
 
 
 class Backfills:
@@ -91,7 +89,8 @@ class Backfills:
         self._tables = tables
         self._running: _Running | None = None
         self._next_turn = 0.0
-        self._failures: dict[TableId, _Failure] = {}
+        self._retries = Retries()
+        self._moved_keys = MovedKeysRepair(output.topics, queue)
         self._dropped: dict[TableId, bool] = {}
         """Whether the topic of each table that is gone has records. The oldest answer is first."""
         self._skipped_row: str | None = None
@@ -104,7 +103,7 @@ class Backfills:
 
     @property
     def has_work(self) -> bool:
-        return bool(self._queue.backfills) or self._running is not None
+        return bool(self._queue.backfills or self._queue.moved_keys) or self._running is not None
 
     @property
     def is_busy(self) -> bool:
@@ -116,8 +115,8 @@ class Backfills:
         """Which tables are being backfilled, and why."""
         lines = []
         for table, backfill in self._queue.backfills.items():
-            if (failure := self._failures.get(table)) is not None:
-                lines.append(f"the backfill of {table} cannot proceed: {failure.reason}")
+            if (failure := self._retries.reasons.get(table)) is not None:
+                lines.append(f"the backfill of {table} cannot proceed: {failure}")
             elif backfill.reason is not None:
                 lines.append(f"{table} is being backfilled: {backfill.reason}")
             elif backfill.baseline is not None:
@@ -151,6 +150,7 @@ class Backfills:
 
     def step(self) -> Iterator[bool]:
         """Take the baselines that are due, and go on comparing. Do not stream or add records until it has ended."""
+        self._moved_keys.step()
         if due := [table for table in self._queue.backfills if self._is_baseline_due(table)]:
             yield from self.flush()
             for table in due:
@@ -199,8 +199,9 @@ class Backfills:
     def inspect_dropped(self, existing: set[TableId]) -> None:
         """Find the tables that no longer exist. Only ``leftovers`` names them from now on."""
         dropped = self._queue.known - existing
-        for table in self._queue.stale.keys() & dropped:
-            del self._queue.stale[table]
+        for table in (self._queue.stale.keys() | self._queue.moved_keys.keys()) & dropped:
+            self._queue.stale.pop(table, None)
+            self._queue.moved_keys.pop(table, None)
             self._queue.save(table)
         self._dropped = {table: has_records for table, has_records in self._dropped.items() if table in dropped}
         due = [*sorted(dropped - self._dropped.keys()), *self._dropped]
@@ -281,18 +282,18 @@ class Backfills:
         if backfill is None or not backfill.needs_baseline:
             return False
         # A blocking snapshot that had no rows gets its baseline now, before anything is streamed.
-        return backfill.is_read or (self._queue.pending[table].mode == "incremental" and self._may_retry(table))
+        return backfill.is_read or (self._queue.pending[table].mode == "incremental" and self._retries.is_due(table))
 
     def _describe_and_take_baseline(self, table: TableId) -> None:
         backfill = self._queue.backfills[table]
         try:
             probe = self._probe(table)
         except UnreadableTableError as error:
-            self._record_failure(table, str(error))
+            self._retries.record_failure(table, str(error))
             if backfill.is_read:
                 self._queue.begin(table, Backfill())  # What is streamed from now on would be before a later baseline.
             return
-        self._failures.pop(table, None)
+        self._retries.record_success(table)
         if probe is None:
             self._delete_nothing(table)
         else:
@@ -358,6 +359,8 @@ class Backfills:
             self._queue.begin(running.table, Backfill(reason="its topic was deleted during a backfill"))
         except (UnreadableTableError, UnknownDestinationError) as error:
             self._interrupt(running, str(error))
+        except sqlite3.Error as error:
+            self._interrupt(running, describe_index_error(error))
         except KafkaError as error:
             assert running.backfill.baseline is not None
             self._interrupt(running, f"the topic {running.backfill.baseline.topic} cannot be read: {error}")
@@ -370,7 +373,7 @@ class Backfills:
         """Yield the tables whose comparisons can start."""
         for table, backfill in self._queue.backfills.items():
             is_ready = backfill.is_read or backfill.only_differences
-            if is_ready and backfill.baseline is not None and self._may_retry(table):
+            if is_ready and backfill.baseline is not None and self._retries.is_due(table):
                 yield table
 
     def _take_turn(self, running: _Running, deadline: float) -> Iterator[bool]:
@@ -432,8 +435,8 @@ class Backfills:
         """Have the incremental snapshot read the table, and emit only the rows that differ."""
         running = self._running
         assert running is not None
-        running.row_filter = partial(_differing_rows, comparison)
-        self._failures.pop(table, None)
+        running.row_filter = partial(_differing_rows, running, comparison)
+        self._retries.record_success(table)
         readable_at = time.monotonic()
         while not backfill.is_read:
             if not self._snapshot.is_failing(table):
@@ -441,6 +444,8 @@ class Backfills:
             elif time.monotonic() > readable_at + _BLOCKED_SECONDS and set(self._waiting()) - {table}:
                 raise UnreadableTableError("the table cannot be read, so others go first")
             yield Turn.WAIT
+            if running.index_error is not None:
+                raise running.index_error
         running.row_filter = None
 
     def _row_filter(self, table: TableId) -> RowFilter | None:
@@ -448,13 +453,13 @@ class Backfills:
         return running.row_filter if running and running.backfill is self._queue.backfills.get(table) else None
 
     def _interrupt(self, running: _Running, reason: str) -> None:
-        self._record_failure(running.table, reason)
+        self._retries.record_failure(running.table, reason)
         self._end_comparison()
         if running.backfill.only_differences and self._queue.backfills.get(running.table) is running.backfill:
             self._queue.start_over(running.table)
 
     def _finish(self, table: TableId, backfill: Backfill, stale: StaleKeys, *, has_lost_keys: bool) -> None:
-        self._failures.pop(table, None)
+        self._retries.record_success(table)
         self._queue.end_backfill(table)
         _log.info("deleted the stale keys of a table", table=str(table), count=stale.deleted)
         if stale.is_withheld:
@@ -466,12 +471,9 @@ class Backfills:
         elif stale.has_unknown:
             cause = "the topic has records without a readable key, or that may be another table's or connector's"
             self._report_unknown_keys(table, backfill, cause)
-        if stale.has_moved_keys and not backfill.is_signalled:
-            text = (
-                "keys have moved to other partitions, because their schema or the number of partitions has changed, so "
-                f"a sink may apply an older record last: wait until the sinks have caught up, and {SIGNAL_ADVICE}"
-            )
-            self._queue.report_stale(table, "moved", text)
+        # The old records of a moved key stay in the topic, so each signal would find them again.
+        if stale.moved_keys is not None and not backfill.is_signalled:
+            self._moved_keys.watch(table, stale.moved_keys)
         if backfill.reads_again:
             reason = "keys were deleted that a sink may take for those of live rows"
             self._queue.begin(table, Backfill(reason=reason, deletes=False))
@@ -497,15 +499,6 @@ class Backfills:
         described = self._reader.describe(table)
         return None if described is None else Probe(self._output, self._events, *described)
 
-    def _may_retry(self, table: TableId) -> bool:
-        failure = self._failures.get(table)
-        return failure is None or failure.retry_at <= time.monotonic()
-
-    def _record_failure(self, table: TableId, reason: str) -> None:
-        earlier = self._failures.get(table)
-        backoff = Backoff(0.02, 10) if earlier is None else earlier.backoff
-        self._failures[table] = _Failure(reason, time.monotonic() + backoff.next_seconds(), backoff)
-
 
 def _values(conversion: Conversion, probe: Probe, baseline: Baseline) -> Values | None:
     """Return None if the transforms make records whose values cannot be compared with rows."""
@@ -516,10 +509,15 @@ def _values(conversion: Conversion, probe: Probe, baseline: Baseline) -> Values 
     return Values(shape, SameRecord()) if shape.topic == baseline.topic else None
 
 
-def _differing_rows(comparison: Comparison, chunk: Chunk) -> list[tuple[Row | None, Row]]:
+def _differing_rows(running: _Running, comparison: Comparison, chunk: Chunk) -> list[tuple[Row | None, Row]]:
     """A row that fails or is dropped here is emitted too, so that the worker treats it like any other."""
+    if running.index_error is not None:
+        return chunk.rows
     try:
         compared = comparison.compare(chunk.table, chunk.rows, chunk.source)
     except NotComparableError:
+        return chunk.rows
+    except sqlite3.Error as error:
+        running.index_error = error
         return chunk.rows
     return [chunk.rows[index] for index in sorted([*compared.mismatches, *compared.dropped])]

@@ -5,7 +5,6 @@ position. A change that is streamed in the meantime supersedes its row in the ch
 older than an earlier one, and the topic ends up equal to the table.
 """
 
-import time
 from collections.abc import Callable, Collection
 from typing import Any, Final, Protocol
 
@@ -14,9 +13,9 @@ from msgspec.structs import replace
 
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.retries import Retries
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
-from ottla.runtime.backoff import Backoff
 
 SUBJECT: Final = "Incremental Snapshot"
 
@@ -65,12 +64,6 @@ class ChunkReader(Protocol):
         ...
 
 
-class _Failure(Struct, frozen=True):
-    reason: str
-    retry_at: float
-    backoff: Backoff
-
-
 class IncrementalSnapshot:
     """Works through the incremental requests of a queue."""
 
@@ -85,16 +78,16 @@ class IncrementalSnapshot:
         self._events = events
         self._held: tuple[Request, Chunk] | None = None
         self._rows: dict[str, tuple[Row | None, Row]] = {}
-        self._failures: dict[TableId, _Failure] = {}
+        self._retries = Retries()
         self._last_read_failed = False
 
     @property
     def problems(self) -> list[str]:
         """Why tables cannot be read."""
-        return [failure.reason for table, failure in self._failures.items() if table in self._queue.pending]
+        return [reason for table, reason in self._retries.reasons.items() if table in self._queue.pending]
 
     def is_failing(self, table: TableId) -> bool:
-        return table in self._failures
+        return table in self._retries.reasons
 
     def step(self) -> bool:
         """Emit the held chunk if it is due, else read one. Call it between transactions. Return True while busy."""
@@ -138,7 +131,7 @@ class IncrementalSnapshot:
         due = filter(self._is_due, self._queue.requests("incremental"))
         if self._last_read_failed:
             # Otherwise tables whose attempts outlast their backoff would keep all later ones from being read.
-            return min(due, key=self._retry_at, default=None)
+            return min(due, key=lambda request: self._retries.due_at(request.table), default=None)
         return next(due, None)
 
     def _is_due(self, request: Request) -> bool:
@@ -147,11 +140,7 @@ class IncrementalSnapshot:
             return False
         if backfill is not None and backfill.only_differences and self.row_filter(request.table) is None:
             return False
-        return self._retry_at(request) <= time.monotonic()
-
-    def _retry_at(self, request: Request) -> float:
-        failure = self._failures.get(request.table)
-        return 0.0 if failure is None else failure.retry_at
+        return self._retries.is_due(request.table)
 
     def _read(self, request: Request) -> None:
         self._last_read_failed = False
@@ -159,13 +148,10 @@ class IncrementalSnapshot:
             chunk = self._reader.read_chunk(request)
         except UnreadableTableError as error:
             self._last_read_failed = True
-            reason = f"the snapshot of {request.table} cannot proceed: {error}"
-            earlier = self._failures.get(request.table)
-            backoff = Backoff(0.02, 10) if earlier is None else earlier.backoff
-            self._failures[request.table] = _Failure(reason, time.monotonic() + backoff.next_seconds(), backoff)
+            self._retries.record_failure(request.table, f"the snapshot of {request.table} cannot proceed: {error}")
             return
         if chunk is not None:
-            self._failures.pop(request.table, None)
+            self._retries.record_success(request.table)
             self.table = request.table
             self._held = request, chunk
             self._rows = {repr(key): (key, row) for key, row in chunk.rows}  # Keys can hold lists and NaN.

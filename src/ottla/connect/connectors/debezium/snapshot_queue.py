@@ -57,6 +57,16 @@ class Baseline(Struct, frozen=True):
     ends: dict[int, int]
 
 
+class MovedKeys(Struct, frozen=True, omit_defaults=True):
+    """Where the last records of a table's old keys are. It is stored as JSON."""
+
+    topic: str
+    ends: dict[int, int]
+    """The offset after them, by partition."""
+    repaired_groups: tuple[str, ...] = ()
+    """The consumer groups that have passed these offsets, and for which the rows were then emitted again."""
+
+
 class Backfill(Struct, kw_only=True, omit_defaults=True, rename={"baseline": "mark", "omission": "doubt"}):
     """The progress of making a topic equal to its table. It is stored as JSON: new fields need a default."""
 
@@ -102,6 +112,8 @@ class SnapshotQueue:
         """Call ``save`` after changing one."""
         self.stale: dict[TableId, dict[str, str]] = {}
         """Why the topic of a table may differ from it, by cause."""
+        self.moved_keys: dict[TableId, MovedKeys] = {}
+        """The tables whose rows some consumers will need again. Call ``save`` after changing one."""
         self.key_schemas: dict[TableId, str] = {}
         """The text of each table's last ``set_key_schemas``."""
         self.refusal: Callable[[TableId], str | None] = lambda _: None
@@ -135,11 +147,10 @@ class SnapshotQueue:
             self.save(table)
         elif request.is_whole_table:
             self.begin(table, Backfill(is_signalled=is_signalled), request.mode)
-        elif (earlier := self.pending.get(table)) is not None and earlier.is_whole_table:
-            # It has perhaps passed the selected rows already, and must not lose the others.
-            self.begin(table, Backfill(deletes=False), earlier.mode)
+        elif (combined := _combined(self.pending.get(table, request), request)).is_whole_table:
+            self.begin(table, Backfill(deletes=False), combined.mode)
         else:
-            self.pending[table] = replace(request, is_queued=True)
+            self.pending[table] = replace(combined, is_queued=True)
             self.save(table)
 
     def record_progress(self, request: Request, last_key: Sequence[str] | None, *, has_event_key: bool) -> None:
@@ -171,11 +182,7 @@ class SnapshotQueue:
             _log.info("backfilling a table", connector=self._context.name, table=str(table), reason=backfill.reason)
         if (earlier := self.backfills.get(table)) is not None:
             backfill = _merged(earlier, backfill)
-        elif table in self.pending:
-            # The request that it replaces still needs its rows.
-            backfill.needs_rows = True
-            backfill.only_differences = False
-            backfill.follows_truncate_event = False
+        backfill = self._with_pending_rows(table, backfill)
         if backfill.deletes and not backfill.follows_truncate_event:
             self.stale.pop(table, None)  # The backfill repairs each cause, or meets it again.
         self.backfills[table] = backfill
@@ -184,15 +191,17 @@ class SnapshotQueue:
 
     def start_over(self, table: TableId) -> None:
         """Repeat a comparison that was interrupted. At last, emit all rows instead: that can resume."""
-        backfill = self.backfills.pop(table)  # The others go first.
-        interruptions = backfill.interruptions + 1
-        self.backfills[table] = replace(
-            backfill,
+        interruptions = self.backfills[table].interruptions + 1
+        backfill = replace(
+            self.backfills[table],
             only_differences=interruptions < _INTERRUPTIONS_MAX,
             interruptions=interruptions,
             baseline=None,
             is_read=False,
         )
+        backfill = self._with_pending_rows(table, backfill)
+        del self.backfills[table]  # The others go first.
+        self.backfills[table] = backfill
         self.pending[table] = Request(table, "incremental", is_queued=True)
         self.save(table)
 
@@ -316,6 +325,7 @@ class SnapshotQueue:
             self.known.discard(table)
             self.backfills.pop(table, None)
             self.stale.pop(table, None)
+            self.moved_keys.pop(table, None)
             self._identities.pop(table, None)
             self.key_schemas.pop(table, None)
             self._read_ends.pop(table, None)
@@ -336,6 +346,7 @@ class SnapshotQueue:
         offset["key_schemas"] = self.key_schemas.get(table)
         offset["read_end"] = self._read_ends.get(table)
         offset["backfill"] = _json(self.backfills.get(table))
+        offset["moved_keys"] = _json(self.moved_keys.get(table))
         offset["stale"] = _json(self.stale.get(table))
         self._context.advance(self._partition(table), {name: value for name, value in offset.items() if value})
 
@@ -347,6 +358,8 @@ class SnapshotQueue:
             self.key_schemas[table] = offset["key_schemas"]
         if "read_end" in offset:
             self._read_ends[table] = offset["read_end"]
+        if "moved_keys" in offset:
+            self.moved_keys[table] = msgspec.json.decode(offset["moved_keys"], type=MovedKeys)
         if "stale" in offset:
             self.stale[table] = msgspec.json.decode(offset["stale"], type=dict[str, str])
         if offset.get("snapshot") in ("blocking", "incremental"):
@@ -365,12 +378,28 @@ class SnapshotQueue:
             if backfill.is_read or table in self.pending:  # Else the offset was set to completed by hand.
                 self.backfills[table] = backfill
 
+    def _with_pending_rows(self, table: TableId, backfill: Backfill) -> Backfill:
+        """Return a backfill that also emits the rows of the request that it replaces, unless that is a backfill's."""
+        request = self.pending.get(table)
+        if request is None or (request.is_whole_table and table in self.backfills):
+            return backfill
+        return replace(backfill, needs_rows=True, only_differences=False, follows_truncate_event=False)
+
     def _check_interruption(self, request: Request) -> None:
         if request.has_keyless_rows:
             self.report_repetition(request.table, "its snapshot was interrupted")
 
     def _partition(self, table: TableId) -> SourcePartition:
         return {"server": self._server, "namespace": table.namespace, "table": table.name}
+
+
+def _combined(earlier: Request, later: Request) -> Request:
+    """Return a request that starts over and has the rows of both. The earlier one may have passed the later one's."""
+    if (earlier.condition, earlier.query) == (later.condition, later.query):
+        return later
+    if earlier.condition and later.condition:
+        return replace(later, condition=f"({earlier.condition}\n) OR ({later.condition}\n)")  # Ends SQL comments.
+    return Request(earlier.table, earlier.mode)
 
 
 def _merged(earlier: Backfill, later: Backfill) -> Backfill:

@@ -110,8 +110,8 @@ class BinlogTask(SourceTask):
         stream = self._stream
         dump, _ = self._snapshots.streamed
         if not stream.in_transaction:
-            if self._inspection.has_strangers(dump.cursor):
-                yield from self._inspection.adopt_strangers(dump.cursor)
+            if self._inspection.has_unknown_tables(dump.cursor):
+                yield from self._inspection.adopt_unknown_tables(dump.cursor)
                 stream.cascades.reset()
             stream.has_effects |= self._capture.suspects.start_backfills()
             self._loop.notices = self._capture.suspects.problems

@@ -38,9 +38,7 @@ _SHAPES: Final = ("box", "circle", "line", "lseg", "path", "polygon")
 _TEXT: Final = ("text", "varchar", "bpchar", "char", "citext")
 _ISN: Final = ("ean13", "isbn", "isbn13", "ismn", "ismn13", "issn", "issn13", "upc")
 _IN_HOURS: Final = Loss(
-    lambda interval: bool(interval.years or interval.months or interval.days),
-    "months and days become hours",
-    "interval.handling.mode=string",
+    lambda text: not text.startswith("PT"), "months and days become hours", "interval.handling.mode=string"
 )
 _IN_UTC: Final = Loss(lambda text: not text.endswith("+00"), "times lose their offset", "timetz.handling.mode=offset")
 _FIXED: Final = {
@@ -210,10 +208,10 @@ def _hstore(mode: str) -> ValueType:
 
 def _interval(mode: str) -> ValueType:
     if mode == "string":
-        value_type = ValueType(semantic("string", "time.Interval"), literals.Interval.iso, "P0Y0M0DT0H0M0S")
-    else:
-        value_type = ValueType(semantic("int64", "time.MicroDuration"), literals.Interval.microseconds, 0, _IN_HOURS)
-    return value_type.after(literals.parse_interval)
+        iso = ValueType(semantic("string", "time.Interval"), literals.Interval.iso, "P0Y0M0DT0H0M0S")
+        return iso.after(literals.parse_interval)
+    duration = ValueType(semantic("int64", "time.MicroDuration"), literals.Interval.microseconds, 0)
+    return replace(duration.after(literals.parse_interval), loss=_IN_HOURS)
 
 
 def _zoned_time(mode: str) -> ValueType:

@@ -105,7 +105,7 @@ class TableCheck:
         buckets = self._differences.keep_suspects(self._judge())
         self._buckets = None if self._buckets is None else buckets
         self._has_suspects = True
-        self.is_settled = not self.findings.doubts
+        self.is_settled = not self.findings.unverified_keys
 
     def close(self) -> None:
         self._differences.close()
@@ -133,7 +133,7 @@ class TableCheck:
     def _new_findings(self) -> Findings:
         findings = Findings(self._control.request.limit)
         findings.rows = self._rows
-        findings.column_doubts = [
+        findings.unverified_columns = [
             f"the column {name} has spatial values, which the copy stores in another form"
             for name in self._shape.incomparable
             if self._rows
@@ -148,7 +148,7 @@ class TableCheck:
             if self._has_suspects and not mismatch.versions:
                 self._report(mismatch)
             else:
-                self.findings.doubts[_CHANGING] += 1
+                self.findings.unverified_keys[_CHANGING] += 1
             yield mismatch.key
 
     def _report(self, mismatch: Mismatch) -> None:

@@ -124,7 +124,7 @@ class _Comparison:
             differs = check.read_copy()
             check.conclude(pipeline.events(check.pair.topic, earlier_ends) if differs else ())
             if differs and not self._is_copied(check):
-                check.findings.column_doubts.append(_KEYLESS)
+                check.findings.unverified_columns.append(_KEYLESS)
 
         self._each(conclude)
 

@@ -101,7 +101,7 @@ class Shadow:
         findings = Findings(limit)
         findings.rows = self._count(self.statements.expected)
         if unsettled := self.unsettled():
-            findings.doubts[_CHANGING] = unsettled
+            findings.unverified_keys[_CHANGING] = unsettled
         if self.is_truncated_since_check:
             return findings
         values = self._compared
@@ -115,11 +115,11 @@ class Shadow:
                 elif not is_expected and has_history:
                     findings.add(key, "extra")
                 elif not is_expected:
-                    findings.doubts[_RETENTION] += 1
+                    findings.unverified_keys[_RETENTION] += 1
                 elif names := self._differing(values, states):
                     findings.add(key, "different", names)
                 else:
-                    findings.doubts[_UNWRITTEN] += 1
+                    findings.unverified_keys[_UNWRITTEN] += 1
         return findings
 
     def repairs(self, *, deletes: bool) -> list[str]:

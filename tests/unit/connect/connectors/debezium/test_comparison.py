@@ -9,52 +9,25 @@ from unittest.mock import Mock
 import pytest
 from msgspec.structs import replace
 
+from harness.change_events import CONFIG, NAMES, SOURCE, TOPIC, UNWRAP, pipeline, table
 from harness.tables import each_row
-from ottla.connect.api import DataType, Setting, Type
-from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.connect.api import DataType
 from ottla.connect.connectors.debezium.comparison.comparison import Comparison, TopicReplacedError, Values
 from ottla.connect.connectors.debezium.comparison.index import TopicIndex, temporary_database
 from ottla.connect.connectors.debezium.comparison.keys import canonical_keys, folded_keys, have_same_value
 from ottla.connect.connectors.debezium.comparison.rules import Criterion, SameRecord, SameValues
 from ottla.connect.connectors.debezium.comparison.shape import Conversion
-from ottla.connect.connectors.debezium.events import Events, source_schema
-from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.names import Names
-from ottla.connect.connectors.debezium.options import capture_options
-from ottla.connect.connectors.debezium.settings import COMMON
+from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.snapshot_queue import Baseline
-from ottla.connect.connectors.debezium.tables import Column, TableSchema, TableSchemas
-from ottla.connect.connectors.debezium.value_types import ValueType
-from ottla.connect.tasks.error_policy import ErrorPolicy
+from ottla.connect.connectors.debezium.tables import TableSchema
 from ottla.connect.tasks.output import TaskOutput
-from ottla.connect.tasks.pipeline import Pipeline
 from ottla.connect.testing import MemoryTopics
 from ottla.formats.values.json_numbers import decode_json
-from ottla.settings.definition import Definition
 
-TOPIC = "shop.public.t"
-ADDRESS = (Setting("database.hostname", Type.STRING, "", "db"), Setting("database.port", Type.INT, "", 1))
-CONFIG = Definition(*COMMON, *ADDRESS).parse({"topic.prefix": "shop"})
-NAMES = Names.parse(CONFIG, has_schemas=True)
-SOURCE = {"version": "3", "connector": "test", "name": "shop", "ts_ms": 0, "db": "d"} | dict.fromkeys(
-    ("snapshot", "sequence", "ts_us", "ts_ns")
-)
 UNCHANGED = "unavailable"
 INT = DataType("int32")
 TEXT = DataType("string")
-UNWRAP = {
-    "transforms": "unwrap",
-    "transforms.unwrap.type": "io.debezium.transforms.ExtractNewRecordState",
-    "transforms.unwrap.add.fields": "op,ts_ms",
-}
-
-
-def table(**types: DataType) -> TableSchema:
-    columns = [Column(name=name, type=ValueType(data_type)) for name, data_type in types.items()]
-    schemas = TableSchemas(capture_options(CONFIG).columns, NAMES, source_schema("test"))
-    return TableSchema(schemas, TableId("public", "t"), columns, ["id"])
-
-
+WITH_FIELDS = UNWRAP | {"transforms.unwrap.add.fields": "op,ts_ms"}
 TABLE = table(id=INT, n=INT, big=TEXT)
 
 
@@ -62,12 +35,10 @@ class Topic:
     """A connector's topic, which a test writes events to and compares with rows."""
 
     def __init__(self, stack: ExitStack, settings: Mapping[str, str] | None = None) -> None:
-        converters = {"key.converter": "JsonConverter", "value.converter": "JsonConverter"}
-        config = ConnectorConfig({"name": "c", "connector.class": "DatagenConnector", **converters, **(settings or {})})
         context = Mock()
         context.name = "cdc"
         self.topics = MemoryTopics(2)
-        self._pipeline = Pipeline(config, ErrorPolicy(config, 0))
+        self._pipeline = pipeline(settings)
         self._events = Events(CONFIG, context, NAMES, "test")
         self._conversion = Conversion(TaskOutput(self._pipeline, self.topics), self._events)
         self._database = stack.enter_context(closing(temporary_database()))
@@ -106,7 +77,7 @@ def differences(comparison: Comparison) -> list[tuple[Any, ...]]:
     return sorted((decode_json(found.key)["id"], found.kind, *found.columns) for found in comparison.mismatches())
 
 
-@pytest.mark.parametrize("settings", [{}, {"value.converter.schemas.enable": "false"}, UNWRAP])
+@pytest.mark.parametrize("settings", [{}, {"value.converter.schemas.enable": "false"}, WITH_FIELDS])
 def test_both_criteria_find_missing_extra_and_different_rows(stack: ExitStack, settings: dict[str, str]) -> None:
     topic = Topic(stack, settings)
     for number in (1, 2, 3, 4, 6):
@@ -225,17 +196,16 @@ def test_how_closely_two_keys_are_related(first: str, second: str, expected: str
 
 
 def test_a_row_is_compared_after_the_transforms_even_if_they_leave_the_first_one_unchanged(stack: ExitStack) -> None:
-    flat = {"transforms": "unwrap", "transforms.unwrap.type": UNWRAP["transforms.unwrap.type"]}
     mask = {
         "transforms": "unwrap,mask",
         "transforms.mask.type": "org.apache.kafka.connect.transforms.MaskField$Value",
         "transforms.mask.fields": "n",
     }
     rows = [(1, 0, "a"), (2, 7, "b")]
-    unmasked = Topic(stack, flat)
+    unmasked = Topic(stack, UNWRAP)
     for row in rows:
         unmasked.write("r", *row)
-    masked = Topic(stack, flat | mask)
+    masked = Topic(stack, UNWRAP | mask)
     masked.topics = unmasked.topics
     masked._conversion = Conversion(TaskOutput(masked._pipeline, unmasked.topics), masked._events)
     assert [found[0] for found in differences(masked.compare(SameRecord(), *rows))] == [2]

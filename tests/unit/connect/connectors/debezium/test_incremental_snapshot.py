@@ -99,7 +99,7 @@ def test_tables_that_keep_failing_do_not_hold_back_later_ones(window: Window, mo
     window.close()
     # Each attempt takes longer than any backoff, as when it waits for a lock.
     clock = Mock(**{"monotonic.side_effect": count(step=60)})
-    monkeypatch.setattr("ottla.connect.connectors.debezium.incremental.time", clock)
+    monkeypatch.setattr("ottla.connect.connectors.debezium.retries.time", clock)
     read_chunk = Mock(side_effect=UnreadableTableError("it is locked"))
     monkeypatch.setattr(window, "read_chunk", read_chunk)
     for name in "abc":

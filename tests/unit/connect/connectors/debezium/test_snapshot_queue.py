@@ -1,10 +1,12 @@
 """What a backfill owes after another request or a restart. Covers: connect/connectors/debezium/snapshot_queue."""
 
+from collections.abc import Callable
 from typing import Any
 from unittest.mock import Mock
 
 from msgspec.structs import replace
 
+from harness.tables import each_row
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.snapshot_queue import Backfill, Baseline, Request, SnapshotQueue
 
@@ -61,3 +63,47 @@ def test_a_comparison_does_not_replace_rows_that_were_asked_for() -> None:
     assert emits_all_after(replace(whole, condition="id = 1"))
     assert not emits_all_after(whole, is_read=True)
     assert emits_all_after(whole, is_read=True, reads_again=True)
+
+
+SOME = Request(TABLE, "incremental", condition="id = 1")
+
+
+@each_row(
+    "interrupt",
+    [
+        lambda queue, _: queue.backfill(TABLE, "another cause") or queue,
+        lambda queue, _: queue.begin(TABLE, Backfill(only_differences=True, needs_rows=False)) or queue,
+        lambda queue, _: queue.start_over(TABLE) or queue,
+        lambda _, context: restored(context.advance.call_args.args[1])[0],
+    ],
+)
+def test_a_backfill_that_starts_over_emits_the_rows_of_a_signal_that_has_waited_for_it(
+    interrupt: Callable[[SnapshotQueue, Mock], SnapshotQueue],
+) -> None:
+    queue, context = restored()
+    queue.begin(TABLE, Backfill(only_differences=True, needs_rows=False))
+    queue.finish_reading(TABLE)
+    queue.put(SOME, is_signalled=True)
+    backfill = interrupt(queue, context).backfills[TABLE]
+    assert (backfill.only_differences, backfill.needs_rows, backfill.deletes) == (False, True, True)
+
+
+@each_row(
+    ("first", "second", "expected"),
+    [
+        (SOME, SOME, "id = 1"),
+        (SOME, replace(SOME, condition="id = 2 -- two"), "(id = 1\n) OR (id = 2 -- two\n)"),
+        (SOME, Request(TABLE, "blocking", query="SELECT 1"), None),
+        (Request(TABLE, "blocking", query="SELECT 1"), SOME, None),
+        (Request(TABLE, "incremental"), SOME, None),
+    ],
+)
+def test_a_signal_keeps_the_rows_that_an_earlier_one_has_selected(
+    first: Request, second: Request, expected: str | None
+) -> None:
+    queue, _ = restored()
+    queue.put(first)
+    queue.put(replace(queue.pending[TABLE], last_key=["3"]))
+    queue.put(second)
+    request = queue.pending[TABLE]
+    assert (request.condition, request.query, request.last_key) == (expected, None, None)

@@ -1,11 +1,18 @@
-"""Which differences of a table are harmless. Covers: connect/connectors/postgres/tracking/fingerprint."""
+"""Which differences of a table are harmless. Covers: connect/connectors/postgres/tracking."""
 
+from collections.abc import Callable
 from typing import Any
+from unittest.mock import Mock
 
 from msgspec.structs import replace
 
+from harness.change_events import table
 from harness.tables import each_row
+from ottla.connect.api import DataType
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.snapshot_queue import SnapshotQueue
 from ottla.connect.connectors.postgres.tracking.fingerprint import Column, Fingerprint, InspectedTable, Part, difference
+from ottla.connect.connectors.postgres.tracking.topics import Topics
 
 INT, TEXT, VARCHAR = 23, 25, 1043
 ID = Column(1, "id", INT)
@@ -74,10 +81,41 @@ class RewrittenRows:
 def test_a_table_is_suspect_unless_its_change_is_known_to_be_harmless(
     stored: dict[str, Any], current: dict[str, Any], inspected: dict[str, Any], expected: str
 ) -> None:
-    table = InspectedTable(fingerprint=replace(STORED, **current), **inspected)
-    found = difference(replace(STORED, **stored), table, RewrittenRows())
+    now = InspectedTable(fingerprint=replace(STORED, **current), **inspected)
+    found = difference(replace(STORED, **stored), now, RewrittenRows())
     assert (NOTHING if found is None else ALL_ROWS if found.keeps_keys else COMPARISON) == expected
 
 
 def test_each_field_of_a_fingerprint_has_a_case() -> None:
     assert {field for stored, current, _, _ in CASES for field in (*stored, *current)} == set(STORED.__struct_fields__)
+
+
+TABLE = TableId("public", "t")
+INT32 = DataType("int32")
+# What the stream shows, and the fields that it adds to the stored fingerprint.
+EVENTS: list[tuple[Callable[[Topics], None], dict[str, Any]]] = [
+    (lambda topics: topics.record_events(1, table(id=INT32, name=INT32)), {}),
+    (lambda topics: topics.record_events(1, table(id=INT32)), {"layouts": (("id",),)}),
+    (lambda topics: topics.record_events(2, table(id=INT32)), {"suspicion": "another table had its name"}),
+    (lambda topics: topics.record_events(1, table(("name",), name=INT32)), {"suspicion": "its key has changed"}),
+    (lambda topics: topics.record_name(1, TABLE), {}),
+    (lambda topics: topics.record_name(1, TableId("public", "u")), {"suspicion": "it was streamed as public.u"}),
+    (lambda topics: topics.record_full_identity(TABLE), {"has_full_identity": True}),
+    (lambda topics: topics.record_partition(TABLE, 2), {}),
+    (lambda topics: topics.record_partition(TABLE, 4), {"other_parts": (4,)}),
+    (lambda topics: topics.record_label(TABLE, 9, "a"), {}),
+    (lambda topics: topics.record_label(TABLE, 9, "b"), {"labels": {9: {"a": 1, "b": 0}}}),
+    (lambda topics: topics.record_absence(TABLE), {"suspicion": "it was dropped or renamed"}),
+]
+
+
+@each_row(("record", "added"), EVENTS)
+def test_what_only_the_stream_shows_is_stored_and_calls_for_an_inspection(
+    record: Callable[[Topics], None], added: dict[str, Any]
+) -> None:
+    queue = SnapshotQueue(Mock(**{"offsets.return_value": []}), "shop")
+    topics = Topics(queue, lambda _: True)
+    topics.store(TABLE, STORED)
+    record(topics)
+    assert topics.has_news == bool(added)
+    assert Topics(queue, lambda _: True).fingerprints == {TABLE: replace(STORED, **added)}

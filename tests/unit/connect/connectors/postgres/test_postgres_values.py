@@ -2,13 +2,14 @@
 
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
+from unittest.mock import Mock
 
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
 from ottla.connect.connectors.debezium.temporal_types import days_since_epoch, iso_date
-from ottla.connect.connectors.postgres import literals
+from ottla.connect.connectors.postgres import column_types, literals
 from ottla.connect.connectors.postgres.spatial_types import SPATIAL_TYPES
 
 POINT_WITH_SRID = "0101000020E6100000000000000000F03F0000000000000040"
@@ -56,3 +57,15 @@ def test_the_types_of_extensions(name: str, text: str, value: object) -> None:
     convert = SPATIAL_TYPES[name].convert
     assert convert is not None
     assert convert(text) == value
+
+
+def test_an_interval_is_parsed_once_to_convert_it_and_to_find_lost_days(monkeypatch: pytest.MonkeyPatch) -> None:
+    parse = Mock(wraps=literals.parse_interval)
+    monkeypatch.setattr(literals, "parse_interval", parse)
+    duration = column_types._interval("numeric")
+    assert duration.convert is not None
+    assert duration.loss is not None
+    found = [(duration.convert(text), duration.loss.affects(text)) for text in ("PT0S", "PT-24H", "P-1D", "P1DT1S")]
+    day = 86_400_000_000
+    assert found == [(0, False), (-day, False), (-day, True), (day + 1_000_000, True)]
+    assert parse.call_count == len(found)

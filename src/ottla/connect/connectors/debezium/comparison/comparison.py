@@ -67,6 +67,8 @@ class Comparison:
         """Whether several rows of the tables have the same key in the topic."""
         self.has_moved_keys = False
         """Whether a key has a record after the baseline, and an earlier one in another partition."""
+        self.record_ends: dict[int, int] = {}
+        """The offset after the last record that was read. Unlike a partition's end, a consumer commits it."""
         self._conversion = conversion
         self._topics = conversion.output.topics
         self._values = values
@@ -214,6 +216,7 @@ class Comparison:
         for record, key, folded in zip(records, keys, folded_keys(keys), strict=True):
             is_truncate, row, time_ns = self._event(record)
             partition = record.partition
+            self.record_ends[partition] = record.offset + 1
             time_ns = max(time_ns or record.timestamp * 1_000_000, self._times_ns.get(partition, 0) + 1)
             self._times_ns[partition] = time_ns
             if is_truncate:

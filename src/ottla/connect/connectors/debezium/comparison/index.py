@@ -39,6 +39,10 @@ def temporary_database() -> sqlite3.Connection:
     return database
 
 
+def describe_index_error(error: sqlite3.Error) -> str:
+    return f"the temporary file of the comparison cannot be written ({error}): free space in SQLITE_TMPDIR or TMPDIR"
+
+
 class TopicIndex:
     """It also holds one *pending* entry of the caller's for each key that differs."""
 

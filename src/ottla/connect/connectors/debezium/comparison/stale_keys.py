@@ -27,7 +27,7 @@ from ottla.connect.connectors.debezium.comparison.destination import (
 )
 from ottla.connect.connectors.debezium.comparison.keys import folded_keys, have_same_value
 from ottla.connect.connectors.debezium.events import Events
-from ottla.connect.connectors.debezium.snapshot_queue import Backfill
+from ottla.connect.connectors.debezium.snapshot_queue import Backfill, MovedKeys
 from ottla.connect.connectors.debezium.tables import Row
 
 HOLD_SECONDS: Final = 1.0
@@ -74,8 +74,9 @@ class StaleKeys:
         """Whether the topic has old rows that have no key, cannot be decoded, or may be another table's."""
         self.is_withheld = False
         """Whether keys remain because the backfill may have left out rows."""
-        self.has_moved_keys = False
-        """Whether a key has records in two partitions, between which there is no order."""
+        self.moved_keys: MovedKeys | None = None
+        """It is set if a key has records in two partitions, between which there is no order."""
+        self._has_moved_keys = False
         self._output = output
         self._events = events
         self._backfill = backfill
@@ -89,7 +90,7 @@ class StaleKeys:
         yield Turn.FLUSH
         for _ in comparison.follow():
             yield Turn.SHARE
-        self.has_moved_keys = comparison.has_moved_keys
+        self._has_moved_keys = comparison.has_moved_keys
         for records in comparison.stale_records():
             deletes = [(version.key, self._delete_of(record)) for record, version in records]
             # All forms of a key are deleted at once, because the first delete confirms the key.
@@ -104,6 +105,11 @@ class StaleKeys:
                 yield Turn.SHARE
             yield from self._delete_some()
             yield Turn.SHARE
+        if self._has_moved_keys:
+            yield Turn.FLUSH
+            for _ in comparison.follow():
+                yield Turn.SHARE
+            self.moved_keys = MovedKeys(comparison.baseline.topic, comparison.record_ends)
 
     def _delete_some(self) -> Iterator[Turn]:
         yield Turn.FLUSH
@@ -145,7 +151,7 @@ class StaleKeys:
                 # The live row may be in another partition, and then does not follow the delete. But 'A' is another row
                 # than 'a', which a sink must keep apart in any case: the application can exchange them at any time.
                 if (delete.is_ambiguous or has_live_value) and len(self._comparison.baseline.ends) > 1:
-                    self.has_moved_keys = True
+                    self._has_moved_keys = True
             self.deleted += 1
 
     def _delete_of(self, stored: StoredRecord) -> _Delete | None:

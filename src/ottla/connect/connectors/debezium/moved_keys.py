@@ -1,0 +1,98 @@
+"""Emits a table's rows again for consumers that may have applied the records of a moved key in the wrong order.
+
+After a change of the key, a row's old record or its delete is in one partition, and its new record in another. A
+consumer that lags may apply the older one last. Once its group has committed the offsets after all old records, any
+record that is written later is also applied later, so emitting the rows once more corrects its copy.
+"""
+
+import time
+from collections.abc import Mapping
+from typing import Final
+
+from msgspec.structs import replace
+
+from ottla.client import KafkaError, TopicPartition
+from ottla.connect.api.output import Topics
+from ottla.connect.connectors.debezium.filters import TableId
+from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Backfill, MovedKeys, SnapshotQueue
+from ottla.runtime.backoff import Backoff
+from ottla.runtime.logging import get_logger
+
+GroupOffsets = Mapping[str, Mapping[TopicPartition, int]]
+
+_INTERVAL_SECONDS_MAX: Final = 60.0
+_log = get_logger(__name__)
+
+
+class MovedKeysRepair:
+    """Watches the consumer groups of the topics in ``SnapshotQueue.moved_keys``."""
+
+    def __init__(self, topics: Topics, queue: SnapshotQueue) -> None:
+        self._topics = topics
+        self._queue = queue
+        self._backoff = Backoff(1, _INTERVAL_SECONDS_MAX)
+        self._next_check = 0.0
+
+    def watch(self, table: TableId, moved: MovedKeys) -> None:
+        self._update(table, moved)
+        self._backoff.reset()
+        self._next_check = 0.0
+
+    def step(self) -> None:
+        """Request the backfills that are due."""
+        queue = self._queue
+        if time.monotonic() < self._next_check:
+            return
+        busy = queue.pending.keys() | queue.backfills.keys()
+        due = {table: moved for table, moved in queue.moved_keys.items() if table not in busy}
+        if not due:
+            return
+        self._next_check = time.monotonic() + self._backoff.next_seconds()
+        try:
+            groups = self._topics.group_offsets({moved.topic for moved in due.values()})
+        except KafkaError as error:
+            _log.warning("the consumer groups cannot be described", reason=str(error))
+            if not error.retriable:
+                for table in due:
+                    self._leave_to_operator(table, error)
+            return
+        for table, moved in due.items():
+            caught_up, remaining = after_commits(moved, groups)
+            if caught_up:
+                reason = f"its keys have moved while the group {caught_up[0]} may have been behind"
+                queue.begin(table, Backfill(reason=reason, deletes=False))
+            if remaining != moved:
+                self._update(table, remaining)
+
+    def _leave_to_operator(self, table: TableId, error: KafkaError) -> None:
+        self._update(table, None)
+        text = (
+            "keys have moved to other partitions, because their schema or the number of partitions has changed, so a "
+            f"sink may apply an older record last, and the consumer groups cannot be described ({error}): wait until "
+            f"the sinks have caught up, and {SIGNAL_ADVICE}"
+        )
+        self._queue.report_stale(table, "moved", text)
+
+    def _update(self, table: TableId, moved: MovedKeys | None) -> None:
+        if moved is None:
+            del self._queue.moved_keys[table]
+        else:
+            self._queue.moved_keys[table] = moved
+        self._queue.save(table)
+
+
+def after_commits(moved: MovedKeys, groups: GroupOffsets) -> tuple[list[str], MovedKeys | None]:
+    """Return the groups that need the rows now, and what is left to wait for: a group that is behind, or the first."""
+    ends = {TopicPartition(moved.topic, partition): end for partition, end in moved.ends.items()}
+    waiting = {
+        group: offsets
+        for group, offsets in groups.items()
+        if group not in moved.repaired_groups and any(place.topic == moved.topic for place in offsets)
+    }
+    caught_up = sorted(
+        group for group, offsets in waiting.items() if all(offsets.get(place, 0) >= end for place, end in ends.items())
+    )
+    repaired = (*moved.repaired_groups, *caught_up)
+    if repaired and len(caught_up) == len(waiting):
+        return caught_up, None
+    return caught_up, replace(moved, repaired_groups=repaired)
