@@ -85,6 +85,13 @@ def matching_server(binaries: Path, notes: Mapping[str, Any], while_stopped: Ite
             server.kill()
 
 
+def rows_read(server: Any, table: str) -> int:
+    """Return how many rows all sessions have read of a table. They report that when they end."""
+    others = "SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend' AND pid <> pg_backend_pid()"
+    wait_until(lambda: server.value(others) == 0, "the end of the other sessions")
+    return int(server.value(f"SELECT seq_tup_read + idx_tup_fetch FROM pg_stat_user_tables WHERE relname = '{table}'"))
+
+
 def _replay(session: Any, notes: Mapping[str, Any]) -> None:
     _create_publication(session)
     session.execute("SELECT pg_create_logical_replication_slot('pinned', 'pgoutput')")

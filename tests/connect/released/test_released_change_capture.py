@@ -22,7 +22,7 @@ from harness.started import started
 from release_fixture.archives import archives_of, name_of, unpack
 from release_fixture.change_capture import TOPICS
 from release_fixture.places import write_places
-from release_fixture.postgres_source import matching_server
+from release_fixture.postgres_source import matching_server, rows_read
 from release_fixture.topics import read
 
 # A binlog has no column names, and the server no longer knows those of the first row: they are in the schema history.
@@ -47,7 +47,7 @@ def matching_mariadb(binary: Path, notes: dict[str, Any]) -> Iterator[Mariadb]:
         with server.connect() as session:
             for statement in ("SET server_id = 1", "CREATE DATABASE shop", "USE shop", *notes["statements"]):
                 session.query(statement)
-            for statement in ("SET server_id = 2", *WHILE_STOPPED):
+            for statement in ("SET server_id = 2", *WHILE_STOPPED, "SET GLOBAL userstat = ON"):
                 session.query(statement)
         yield server
 
@@ -61,13 +61,17 @@ def bootstrap(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathF
     directory = tmp_path_factory.mktemp("release")
     unpack(request.param, directory)
     notes = json.loads((directory / "databases.json").read_text())
-    options = ("--config", "server.properties", "--services", "connect", "--log-level", "info")
+    options = ("--config", "server.properties", "--services", "connect")
     with matching_server(programs(), notes, WHILE_STOPPED) as postgres, matching_mariadb(program(), notes) as mariadb:
         write_places(directory, postgres=postgres.port, mariadb=mariadb.port)
         with started(directory, *options, lines=2, cwd=directory) as (_, addresses):
             yield addresses["bootstrap"]
-    # A comparison that finds no difference emits nothing, so only the log shows it.
-    assert "backfilling a table" not in (directory / "log").read_text()
+        # A comparison that finds no difference has no events, so only the servers' statistics would show it.
+        assert rows_read(postgres, "items") == 0
+        with mariadb.connect() as session, session.cursor() as cursor:
+            cursor.execute("SELECT id FROM shop.items WHERE id = 1")
+            cursor.execute("SELECT rows_read FROM information_schema.table_statistics WHERE table_name = 'items'")
+            assert cursor.fetchall() == ((1,),), "only this session has read a row"
 
 
 @pytest.mark.parametrize("database", TOPICS)

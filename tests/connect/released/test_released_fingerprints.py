@@ -16,7 +16,7 @@ from harness.started import ask, started
 from release_fixture.archives import archives_of, name_of, unpack
 from release_fixture.fingerprints import TOPICS
 from release_fixture.places import write_places
-from release_fixture.postgres_source import matching_server
+from release_fixture.postgres_source import matching_server, rows_read
 from release_fixture.topics import read
 
 # The stream has no event for the rewrite: only the fingerprint shows it.
@@ -47,14 +47,14 @@ def test_only_the_table_that_was_rewritten_is_backfilled_with_its_old_keys(archi
 
     with matching_server(programs(), notes, WHILE_STOPPED) as server:
         write_places(tmp_path, postgres=server.port)
-        options = ("--config", "server.properties", "--services", "connect", "--log-level", "info")
+        options = ("--config", "server.properties", "--services", "connect")
         with started(tmp_path, *options, lines=2, cwd=tmp_path) as (_, addresses):
             wait_until(is_backfilled, seconds=90, what="the backfill", pause=0.1)
             kept = events("kept")
             rewritten = events("rewritten")
-    # A comparison that finds no difference emits nothing, so only the log shows it.
-    [backfill] = [line for line in (tmp_path / "log").read_text().splitlines() if "backfilling a table" in line]
-    assert "public.rewritten" in backfill
+        # A comparison that finds no difference has no events.
+        assert rows_read(server, "kept") == 0
+        assert rows_read(server, "rewritten") > 0
     assert [event[1:] for event in kept] == [("r", 1, 1), ("c", 2, 2), ("c", 3, 3)]
     assert [event[1:] for event in rewritten[:2]] == [("r", 1, 1), ("c", 2, 2)]
     assert set(rewritten[2:]) == {(key, "r", row_id, 10 * amount) for key, _, row_id, amount in rewritten[:2]}
