@@ -27,6 +27,8 @@ pytestmark = pytest.mark.slow
 
 CASES = int(os.environ.get("OTTLA_GRAPH_CASES", "20"))
 RECORDS = 60
+FORWARDS_SORTED_INPUT = 3246
+"""A seed that has failed once: its graph repartitions a topic that it reads by event time."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
@@ -45,7 +47,7 @@ async def faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return [*found, str(graph)] if found else []
 
 
-@pytest.mark.parametrize("seed", seeds.several(CASES))
+@pytest.mark.parametrize("seed", [*seeds.several(CASES), FORWARDS_SORTED_INPUT])
 async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     found = await faults(seed, monkeypatch)
     assert not found, "\n".join(found)

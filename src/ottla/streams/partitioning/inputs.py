@@ -122,6 +122,9 @@ class _ForwardInput(Operator):
 
 
 def _indexes_of(wanted: list[int], offsets: list[int]) -> Sequence[int]:
-    """Return the indexes of some offsets. They are consecutive unless records from the future were dropped."""
-    span = range(bisect_left(offsets, wanted[0]), bisect_left(offsets, wanted[-1]) + 1)
-    return span if len(span) == len(wanted) else [bisect_left(offsets, offset) for offset in wanted]
+    """Return the indexes of some offsets. They need not ascend, since a task may sort its input by event time."""
+    start = bisect_left(offsets, wanted[0])
+    if offsets[start : start + len(wanted)] == wanted:
+        return range(start, start + len(wanted))
+    index_of = {offset: index for index, offset in enumerate(offsets)}
+    return [index_of[offset] for offset in wanted]
