@@ -3,8 +3,8 @@
 Pure packages hold no coroutines, no clock, no files, no unseeded randomness, and never iterate over a bare set (its
 order differs from run to run). Tasks are started by a supervisor or a TaskGroup. Functions, files and folders have a
 size limit, class names have a meaning, every module has a docstring. Comments name the part of the program that acts,
-not "somebody", and some packages must not use the words of `VAGUE_WORDS`. `tidy_tests.py` has the rules for `tests`.
-`python tools/tidy.py` prints each breach as `path:line: text`.
+not "somebody", and some packages must not use the words of `VAGUE_WORDS`. Connect reads no setting by a string.
+`tidy_tests.py` has the rules for `tests`. `python tools/tidy.py` prints each breach as `path:line: text`.
 """
 
 from __future__ import annotations
@@ -169,6 +169,8 @@ def check_module(path: str, text: str) -> list[Breach]:
     found = [*_documentation(tree), *_names(tree), *_sizes(tree, text), *_persons(tree, text)]
     if path != SUPERVISOR:
         found += _tasks(tree)
+    if path.startswith("connect/"):
+        found += _settings_read_by_name(tree)
     if path.startswith(PLAIN_WORD_PACKAGES):
         found += _vague_words(text, VAGUE_WORDS_ALLOWED.get(path, ()))
     if path.partition("/")[0] in PURE_PACKAGES:
@@ -226,6 +228,32 @@ def _prose(tree: ast.Module, text: str) -> Iterator[tuple[int, str]]:
         match node:
             case ast.Expr(value=ast.Constant(value=str(prose))):
                 yield node.lineno, prose
+
+
+def _settings_read_by_name(tree: ast.Module) -> Found:
+    """Find `config["name"]` where `config` is a parameter of the type `Values`, or an attribute that holds one."""
+    attributes = {"values"}
+    reads: set[ast.Subscript] = set()
+    for function in ast.walk(tree):
+        if not isinstance(function, ast.FunctionDef | ast.AsyncFunctionDef):
+            continue
+        parameters = (*function.args.args, *function.args.kwonlyargs)
+        names = {given.arg for given in parameters if given.annotation and ast.unparse(given.annotation) == "Values"}
+        if not names and not any("ConnectorConfig" in ast.unparse(given) for given in parameters):
+            continue
+        for node in ast.walk(function):
+            if isinstance(node, ast.Assign) and _last_name(node.value) in (*names, "values"):
+                names |= {target.id for target in node.targets if isinstance(target, ast.Name)}
+                attributes |= {target.attr for target in node.targets if isinstance(target, ast.Attribute)}
+            elif isinstance(node, ast.Subscript) and isinstance(node.value, ast.Name) and node.value.id in names:
+                reads.add(node)
+    for node in ast.walk(tree):
+        if isinstance(node, ast.Subscript) and isinstance(node.value, ast.Attribute) and node.value.attr in attributes:
+            reads.add(node)
+    for read in reads:
+        key = read.slice
+        if isinstance(key, ast.JoinedStr) or (isinstance(key, ast.Constant) and isinstance(key.value, str)):
+            yield read.lineno, "a setting is read by its name, without a type: use its Setting as the key"
 
 
 def _tasks(tree: ast.Module) -> Found:

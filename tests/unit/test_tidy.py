@@ -136,3 +136,20 @@ def test_a_folder_has_a_limit_of_modules(tmp_path: Path, folder: str, modules: i
     for name in ("__init__", *(f"module_{number}" for number in range(modules))):
         (package / f"{name}.py").touch()
     assert [str(breach) for breach in tidy.check_tree(tmp_path)] == expected
+
+
+@pytest.mark.parametrize(
+    ("code", "count"),
+    [
+        ('def f(config: Values):\n    return config["a.b"]', 1),
+        ('def f(sink: Values, kind: str):\n    return sink[f"{kind}.b"]', 1),
+        ('def f(self, config: Values):\n    self._own = config\ndef g(self):\n    return self._own["a"]', 1),
+        ('def f(run):\n    return run.config.values["a"]', 1),
+        ('def f(source: ConnectorConfig):\n    given = source.values\n    return given["a"]', 1),
+        ("def f(config: Values):\n    return config[BATCH_SIZE]", 0),
+        ('def f(config: dict[str, str]):\n    return config["name"]', 0),
+    ],
+)
+def test_connect_reads_no_setting_by_its_name(code: str, count: int) -> None:
+    assert sum("read by its name" in text for text in breaches(code, "connect/example.py")) == count
+    assert not any("read by its name" in text for text in breaches(code, "sql/example.py"))
