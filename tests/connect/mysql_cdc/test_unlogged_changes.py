@@ -265,3 +265,15 @@ def test_the_status_names_an_unsigned_number_that_has_become_negative(database: 
     assert "changed" not in (source.waiting or "")
     database.sql("UPDATE t SET n = n + 1")
     await_status(source, "values of the column n were changed (numbers from 2^63 become negative)")
+
+
+def test_one_row_shows_an_added_column_and_a_key_that_has_returned(database: CdcDatabase) -> None:
+    database.sql(*TABLES)
+    copy = Copy(database, **{"added.column.handling.mode": "sample"})
+    database.sql("ALTER TABLE t DROP PRIMARY KEY")
+    copy.settle()
+    for statement, added in (("ADD PRIMARY KEY (id)", {}), ("ADD note text", {"note": None})):
+        copy.records.clear()
+        database.sql(f"ALTER TABLE t {statement}")
+        copy.settle()
+        assert copy.events() == [("r", {"id": 0, "v": 0, **added})]

@@ -128,7 +128,8 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
             shop.run("UPDATE history SET delta = 3 WHERE length(note) > 9")
             shop.run("ALTER TABLE measures ALTER grid TYPE bigint[], ALTER n TYPE numeric")
             shop.run("INSERT INTO measures VALUES ('-Infinity', 'NaN', '{{{5000000000}}}', '{{a},{b}}', 2.0)")
-            wait_until_equal(shop, copy, "plans", "history", "measures")
+            shop.run('ALTER TABLE "Audit".plans ADD unused text')
+            wait_until_equal(shop, copy, "plans", "history", "measures", '"Audit".plans')
 
             copy.run("UPDATE plans SET code = '1234', period = '1 year 28 days 03:00' WHERE id = 1")
             copy.run("UPDATE plans SET terms = terms::jsonb WHERE id = 1")

@@ -37,6 +37,7 @@ _CONVERTERS: Final = {
 _KEYLESS: Final = {"keyless.table.handling.mode": "copy"}
 _SOURCE: Final = {
     **_CONVERTERS,
+    "added.column.handling.mode": "sample",
     # Compaction removes a tombstone in the end, which a sink would miss. The delete event itself stays.
     "tombstones.on.delete": "false",
     "producer.override.compression.type": "lz4",

@@ -61,6 +61,7 @@ class _Running(Struct):
     turns: Generator[Turn, None, None]
     row_filter: RowFilter | None = None
     """It is set while the rows are being read."""
+    has_shown_key: bool = False
     index_error: sqlite3.Error | None = None
     """The row filter has met it. Without a journal, the index cannot be trusted after a failed write."""
 
@@ -520,4 +521,9 @@ def _differing_rows(running: _Running, comparison: Comparison, chunk: Chunk) -> 
     except sqlite3.Error as error:
         running.index_error = error
         return chunk.rows
-    return [chunk.rows[index] for index in sorted([*compared.mismatches, *compared.dropped])]
+    emitted = {*compared.mismatches, *compared.dropped}
+    # A sink that has skipped events without a key waits for a row of a snapshot that has one.
+    if comparison.has_keyless_records and chunk.rows and not running.has_shown_key:
+        running.has_shown_key = True
+        emitted.add(0)
+    return [chunk.rows[index] for index in sorted(emitted)]

@@ -151,6 +151,8 @@ class IncrementalSnapshot:
             self._retries.record_failure(request.table, f"the snapshot of {request.table} cannot proceed: {error}")
             return
         if chunk is not None:
+            if request.is_sample:
+                chunk = replace(chunk, rows=chunk.rows[:1], rest=None)
             self._retries.record_success(request.table)
             self.table = request.table
             self._held = request, chunk

@@ -62,6 +62,7 @@ class CaptureOptions(Struct, frozen=True, kw_only=True):
     """Among `c`, `u` and `d`."""
     truncate_mode: TruncateMode
     copies_keyless: bool
+    samples_added_columns: bool
     emits_tombstones: bool
     skips_unchanged_rows: bool
     tracks_transactions: bool
@@ -103,6 +104,7 @@ def capture_options(config: Values) -> CaptureOptions:
         skipped_operations=frozenset(config[settings.SKIPPED_OPERATIONS]) & {"c", "u", "d"},
         truncate_mode=_truncate_mode(config),
         copies_keyless=config[settings.KEYLESS_TABLE_HANDLING_MODE] == "copy",
+        samples_added_columns=config[settings.ADDED_COLUMN_HANDLING_MODE] == "sample",
         emits_tombstones=config[settings.TOMBSTONES_ON_DELETE],
         skips_unchanged_rows=config[settings.SKIP_MESSAGES_WITHOUT_CHANGE],
         tracks_transactions=config[settings.PROVIDE_TRANSACTION_METADATA],

@@ -157,6 +157,12 @@ EVENTS: Final = group(
         "in PostgreSQL it gets `REPLICA IDENTITY FULL`.",
         *("events", "copy"),
     ),
+    ADDED_COLUMN_HANDLING_MODE := choice(
+        "added.column.handling.mode",
+        "With `sample`, one row is emitted again after a column was added without values, so that sinks add it at "
+        "once and not with the table's next change. It needs a key.",
+        *("none", "sample"),
+    ),
     SKIP_MESSAGES_WITHOUT_CHANGE := Setting(
         "skip.messages.without.change", Type.BOOLEAN, "Whether to drop updates that change no field.", False
     ),

@@ -41,12 +41,14 @@ class Request(Struct, frozen=True):
     """The highest key when an incremental snapshot began. Later rows come from the log."""
     has_keyless_rows: bool = False
     """Rows without a key have been emitted, and a restart would emit them again."""
+    is_sample: bool = False
+    """One row is enough, because it is only to show the table's columns. Any other request replaces it."""
     is_queued: bool = False
     """The queue sets it. It tells the progress of a request, which is a changed copy, from a new request."""
 
     @property
     def is_whole_table(self) -> bool:
-        return not (self.condition or self.query)
+        return not (self.condition or self.query or self.is_sample)
 
 
 class Baseline(Struct, frozen=True):
@@ -142,7 +144,9 @@ class SnapshotQueue:
     def put(self, request: Request, *, is_signalled: bool = False) -> None:
         """Add a request, or record the progress of one that was taken from ``pending``."""
         table = request.table
-        if request.is_queued:
+        if request.is_sample and request.mode == "blocking":
+            self.complete(table)  # Without a key, the row would count twice.
+        elif request.is_queued:
             self.pending[table] = request
             self.save(table)
         elif request.is_whole_table:
@@ -175,6 +179,11 @@ class SnapshotQueue:
             self.begin(table, Backfill(reason=reason, deletes=not keeps_keys, only_differences=not keeps_keys))
         else:
             self.report_stale(table, "missed", f"{reason}, and {setting} allows no backfill: {SIGNAL_ADVICE}")
+
+    def sample(self, table: TableId) -> None:
+        """Emit one row of a table, unless some are about to be emitted, or the user has chosen no snapshots of it."""
+        if table not in self.pending and self.refusal(table) is None:
+            self.put(Request(table, "incremental", is_sample=True))
 
     def begin(self, table: TableId, backfill: Backfill, mode: Mode = "incremental") -> None:
         """Start a backfill, whatever the settings. One that is in progress starts over."""
@@ -341,6 +350,7 @@ class SnapshotQueue:
             offset["query"] = request.query
             offset["last_key"] = _json(request.last_key)
             offset["end_key"] = _json(request.end_key)
+            offset["sample"] = _json(request.is_sample)
             offset["keyless_rows"] = _json(request.has_keyless_rows)
         offset["identity"] = self._identities.get(table)
         offset["key_schemas"] = self.key_schemas.get(table)
@@ -371,6 +381,7 @@ class SnapshotQueue:
                 last_key=msgspec.json.decode(offset.get("last_key", "null")),
                 end_key=msgspec.json.decode(offset.get("end_key", "null")),
                 has_keyless_rows="keyless_rows" in offset,
+                is_sample="sample" in offset,
                 is_queued=True,
             )
         if "backfill" in offset:
@@ -381,7 +392,7 @@ class SnapshotQueue:
     def _with_pending_rows(self, table: TableId, backfill: Backfill) -> Backfill:
         """Return a backfill that also emits the rows of the request that it replaces, unless that is a backfill's."""
         request = self.pending.get(table)
-        if request is None or (request.is_whole_table and table in self.backfills):
+        if request is None or request.is_sample or (request.is_whole_table and table in self.backfills):
             return backfill
         return replace(backfill, needs_rows=True, only_differences=False, follows_truncate_event=False)
 
@@ -395,7 +406,7 @@ class SnapshotQueue:
 
 def _combined(earlier: Request, later: Request) -> Request:
     """Return a request that starts over and has the rows of both. The earlier one may have passed the later one's."""
-    if (earlier.condition, earlier.query) == (later.condition, later.query):
+    if earlier.is_sample or (earlier.condition, earlier.query) == (later.condition, later.query):
         return later
     if earlier.condition and later.condition:
         return replace(later, condition=f"({earlier.condition}\n) OR ({later.condition}\n)")  # Ends SQL comments.

@@ -65,6 +65,8 @@ class Comparison:
         """Where the first record is that the connector would not have written, and what is wrong with it."""
         self.has_duplicates = False
         """Whether several rows of the tables have the same key in the topic."""
+        self.has_keyless_records = False
+        """Whether the topic has records before the baseline from a time when the table had no key."""
         self.has_moved_keys = False
         """Whether a key has a record after the baseline, and an earlier one in another partition."""
         self.record_ends: dict[int, int] = {}
@@ -81,6 +83,7 @@ class Comparison:
         """Read the topic up to the baseline. After each batch, yield the number of its records."""
         for records in self._read(self.extent().starts, self.baseline.ends):
             self.index.put(self._latest(self._changes(records)))
+            self.has_keyless_records |= any(record.key is None for record in records)
             yield len(records)
 
     def compare(self, table: TableSchema, rows: Rows, source: Row) -> Compared:

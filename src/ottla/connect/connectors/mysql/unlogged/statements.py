@@ -102,7 +102,8 @@ class Statement:
         """Update the history, record why the table needs a backfill, and return its definition."""
         table = change.table
         is_unchanged = change.if_absent and table in self._history
-        if change.origin is not None and (before := self._history.tables.get(change.origin)) is not None:
+        before = None if change.origin is None else self._history.tables.get(change.origin)
+        if change.origin is not None and before is not None:
             self._displaced.setdefault(change.origin, before)
         outcome = self._history.change_table(change)
         definition = outcome.definition
@@ -116,6 +117,8 @@ class Statement:
             self._backfills[table] = reason
         elif change.kind == "ALTER" and definition is not None:
             self._restart_if_reordered(table, definition)
+            if before is not None:
+                self._sample_added_columns(table, before, definition)
         return definition
 
     def _backfill_reason(self, change: TableChange, outcome: Outcome) -> str | None:
@@ -135,6 +138,12 @@ class Statement:
         has_text_key = any(column.has_charset and column.name in definition.key for column in definition.columns)
         if request is not None and request.last_key is not None and has_text_key:
             self._capture.queue.put(replace(request, last_key=None, end_key=None))
+
+    def _sample_added_columns(self, table: TableId, before: TableDefinition, after: TableDefinition) -> None:
+        capture = self._capture
+        added = {column.name for column in after.columns} - {column.name for column in before.columns}
+        if added and after.key and capture.events.options.samples_added_columns and capture.is_captured(table):
+            capture.queue.sample(table)
 
     def _record_redefined(self, tables: Iterable[TableId]) -> None:
         self.redefined.update(tables)

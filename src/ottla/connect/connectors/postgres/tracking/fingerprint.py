@@ -94,6 +94,11 @@ class Fingerprint(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def names(self) -> tuple[str, ...]:
         return tuple(column.name for column in self.columns)
 
+    def lacks_columns_of(self, current: "Fingerprint") -> bool:
+        """Return True if a table with a key has a column now that none of the topic's events has had."""
+        shown = set(self.names).union(*self.layouts)
+        return bool(shown and current.key and not shown.issuperset(current.names))
+
     def with_suspicion(self, reason: str) -> Self:
         return self if self.suspicion else replace(self, suspicion=reason)
 

@@ -222,6 +222,8 @@ class SnapshotPlan:
         elif reason:
             keeps_keys = found is not None and found.keeps_keys and not stored.suspicion
             self._queue.backfill(table, reason, keeps_keys=keeps_keys)
+        elif self._database.events.options.samples_added_columns and stored.lacks_columns_of(inspected.fingerprint):
+            self._queue.sample(table)
         self._update(table, stored, inspected.fingerprint.succeeding(stored, is_read=bool(reason)))
 
     def _read_new(self, table: TableId, inspected: InspectedTable, reason: str) -> None:
