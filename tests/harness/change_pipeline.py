@@ -1,12 +1,13 @@
 """Hand-written change events in topics, and the tasks of a sink for them."""
 
 import json
-from collections.abc import Sequence
+from collections.abc import Generator, Mapping, Sequence
 from contextlib import ExitStack
 from itertools import count
 from typing import Any, Self
 
 from ottla.client import ProducerRecord, TopicPartition
+from ottla.connect.api.output import StoredRecord
 from ottla.connect.tasks.contexts import owner_of
 from ottla.connect.testing import MemoryTopics, SinkTester
 
@@ -45,11 +46,31 @@ SCHEMAS: dict[type, dict[str, Any]] = {
 }
 
 
+class _Topics(MemoryTopics):
+    """They count as compacted once a key has been removed."""
+
+    def __init__(self, partitions: int) -> None:
+        super().__init__(partitions)
+        self.removed: set[bytes] = set()
+
+    def records(self, topic: str) -> list[StoredRecord]:
+        return [record for record in super().records(topic) if record.key not in self.removed]
+
+    def read(
+        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
+    ) -> Generator[list[StoredRecord], None, None]:
+        for batch in super().read(topic, starts, ends):
+            yield [record for record in batch if record.key not in self.removed]
+
+    def tombstone_retention_ms(self, topic: str) -> int | None:
+        return 60_000 if self.removed else None
+
+
 class Pipeline:
     """Topics of change events whose schemas follow the types of their values, and the tasks of a sink for them."""
 
     def __init__(self, settings: dict[str, str], *, partitions: int = 1, task_count: int = 1) -> None:
-        self.topics = MemoryTopics(partitions)
+        self.topics = _Topics(partitions)
         self.settings = settings
         self.tasks = [
             SinkTester(self.settings, topics=self.topics, task=task, task_count=task_count)
@@ -83,6 +104,10 @@ class Pipeline:
         """Write only the tombstone, which is what compaction leaves of a delete."""
         self._append(table, key, None)
 
+    def remove_by_compaction(self, **key: Any) -> None:
+        """Remove all records of a key from `shop.t`, as compaction does with a tombstone in the end."""
+        self.topics.removed.add(_key("t", key))
+
     def run(self, rounds: int = 4) -> None:
         for _ in range(rounds):
             for number in range(len(self.tasks)):
@@ -103,13 +128,30 @@ class Pipeline:
                 assert committed[TopicPartition(topic, record.partition)] > record.offset
 
     def _append(self, table: str, key: dict[str, Any], value: bytes | None) -> None:
-        encoded = json.dumps({"schema": _struct(key, f"{table}.Key"), "payload": key}).encode()
+        encoded = _key(table, key)
         self.topics.append(ProducerRecord(f"shop.{table}", value, encoded, timestamp_ms=next(self._timestamps)))
+
+
+def _key(table: str, key: dict[str, Any]) -> bytes:
+    return json.dumps({"schema": _struct(key, f"{table}.Key"), "payload": key}).encode()
 
 
 def _struct(row: dict[str, Any], name: str) -> dict[str, Any]:
     fields = [{"field": field, "optional": True, **SCHEMAS[type(value)]} for field, value in row.items()]
     return {"type": "struct", "name": name, "fields": fields}
+
+
+def miss_a_tombstone(copy: Pipeline) -> None:
+    """Have the sink miss the delete of the row 1 while it is stopped, and notice that. The rows 2 and 3 remain."""
+    copy.write(id=1)
+    copy.write(id=2)
+    copy.settle()
+    copy.delete(id=1)
+    copy.write(id=3)
+    copy.remove_by_compaction(id=1)
+    copy.tasks[0].restart()
+    copy.run()
+    assert "may have missed a delete: it would lose 1 row that the topic does not have" in copy.status, copy.status
 
 
 def rename_key(copy: Pipeline, keys: Sequence[int]) -> None:

@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 import pytest
 
-from harness.change_pipeline import Pipeline, rename_key
+from harness.change_pipeline import Pipeline, miss_a_tombstone, rename_key
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import held_tables, plan, rebuild
 
@@ -156,6 +156,14 @@ def a_tombstone_without_its_delete_event_deletes_after_a_restart(store: Store) -
     assert values(store, "id") == [(2,)]
 
 
+def a_tombstone_that_compaction_has_removed_is_noticed(store: Store) -> None:
+    with Pipeline(store.settings) as copy:
+        miss_a_tombstone(copy)
+        store.drop("t")
+        copy.settle()
+    assert values(store, "id") == [(2,), (3,)]
+
+
 CASES: list[Callable[[Store], None]] = [
     several_tasks_follow_a_new_key_and_new_types,
     a_rebuild_waits_for_the_backfill_and_holds_up_no_other_table,
@@ -165,4 +173,5 @@ CASES: list[Callable[[Store], None]] = [
     a_users_table_waits_alone_and_is_built_anew_once_dropped,
     missed_changes_are_named_until_the_table_is_rebuilt,
     a_tombstone_without_its_delete_event_deletes_after_a_restart,
+    a_tombstone_that_compaction_has_removed_is_noticed,
 ]

@@ -104,6 +104,10 @@ class MemoryTopics:
         del topic
         return False
 
+    def tombstone_retention_ms(self, topic: str) -> int | None:
+        del topic
+        return None
+
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
     ) -> Generator[list[StoredRecord], None, None]:
@@ -255,6 +259,10 @@ class _GivenRecords:
         starts = {number: min(log) for number, log in logs.items()}
         ends = {number: max(log) + 1 for number, log in logs.items()}
         return TopicExtent(topic_id=topic, starts=starts, ends=ends)
+
+    def tombstone_retention_ms(self, topic: str) -> int | None:
+        del topic
+        return None
 
     def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch, None, None]:
         records = [

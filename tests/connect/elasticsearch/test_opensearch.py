@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from datetime import UTC, date, datetime
 from decimal import Decimal
 from typing import Any
 
 import pytest
 
+from harness import rebuild_cases
 from harness.change_pipeline import Pipeline, rename_key
 from harness.opensearch import OpenSearch, opensearch_server, prefix
-from harness.rebuild_cases import CASES, remove_time_limits
 from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
 from ottla.connect.connectors.elasticsearch import copies, incomplete, task
 from ottla.connect.connectors.elasticsearch.cluster import RequestError
@@ -44,16 +44,32 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
     monkeypatch.setattr(incomplete, "CHECK_SECONDS", 0)
     incomplete_documents_are_named_until_they_are_replaced(server)
     only_bad_documents_are_dead_letters(server)
+    data_streams_store_each_record_once(server)
+    cases = [
+        rebuild_cases.several_tasks_follow_a_new_key_and_new_types,
+        rebuild_cases.a_users_table_waits_alone_and_is_built_anew_once_dropped,
+        aliases_settings_and_mappings_are_carried_over,
+    ]
+    run_rebuild_cases(server, monkeypatch, cases)
+
+
+@pytest.mark.soak
+def test_the_promises_of_every_copy(server: OpenSearch, monkeypatch: pytest.MonkeyPatch) -> None:
+    run_rebuild_cases(server, monkeypatch, rebuild_cases.CASES)
+
+
+def run_rebuild_cases(
+    server: OpenSearch, monkeypatch: pytest.MonkeyPatch, cases: Iterable[Callable[[Indexes], None]]
+) -> None:
     monkeypatch.setattr(copies, "CHECK_SECONDS", 0)
     monkeypatch.setattr(task, "RETRY_SECONDS", 0)
-    remove_time_limits(monkeypatch)
-    for case in (*CASES, aliases_settings_and_mappings_are_carried_over):
-        store = Indexes(server)
+    rebuild_cases.remove_time_limits(monkeypatch)
+    store = Indexes(server)
+    for case in cases:
         case(store)
         assert len(store.versions("t")) == 1, case.__name__
         for table in ("t", "other"):
             store.drop(table)
-    data_streams_store_each_record_once(server)
 
 
 def sink(server: OpenSearch, settings: dict[str, str], connector: str = "ElasticsearchSink") -> SinkTester:

@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from harness.change_pipeline import Json, JsonText, Pipeline, Time, Timestamp, rename_key
+from harness.change_pipeline import Json, JsonText, Pipeline, Time, Timestamp, miss_a_tombstone, rename_key
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import plan
@@ -306,6 +306,14 @@ def test_defaults_are_carried_over(dialect: str, request: pytest.FixtureRequest)
         copy.settle()
     db.run("INSERT INTO t (nr) VALUES (2)")
     assert db.rows(columns="nr, n") == [(1, 1), (2, 7)]
+
+
+def test_a_tombstone_that_compaction_has_removed_is_noticed(db: Db) -> None:
+    with pipeline(db) as copy:
+        miss_a_tombstone(copy)
+        db.run("DROP TABLE t")
+        copy.settle()
+    assert db.rows() == [(2,), (3,)]
 
 
 def test_postgres_keeps_grants_and_names_what_it_cannot_keep(pg: Db) -> None:

@@ -23,7 +23,7 @@ from harness.processes import wait_until
 from harness.verification import SECONDS, Verifier, differences, writing
 from ottla.cli.main import run
 from ottla.client import ConfigResource
-from ottla.client.sync import Admin, Producer
+from ottla.client.sync import Admin, Consumer, Producer
 from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.connect.connectors.databases.drivers import connect
 from ottla.connect.copies.urls import parse_source
@@ -287,6 +287,38 @@ def test_the_check_of_either_side_keeps_the_copy_from_being_created(verifier: Ve
         assert "pass two URLs" in ottla(verifier, "copy", shop.url, copy.url, copy.url, code=2)
         assert shop.run("SELECT count(*) FROM pg_publication") == [(0,)]
     assert not [name for name in verifier.worker.ask("GET", "/connectors")[1] if "-to-" in name]
+
+
+@pytest.mark.soak
+def test_a_delete_that_compaction_has_removed_is_noticed(verifier: Verifier, postgres: Postgres) -> None:
+    eager = ("min.compaction.lag.ms=0", "delete.retention.ms=100", "segment.ms=100", "min.cleanable.dirty.ratio=0")
+    settings = ["tombstones.on.delete=true", *(f"topic.creation.default.{setting}" for setting in eager)]
+    options = [word for setting in settings for word in ("--source-config", setting)]
+    with database_in(postgres) as shop, database_in(postgres) as copy:
+        shop.run("CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (-1), (0)")
+        with copying(verifier, shop.url, copy.url, *options) as name:
+            wait_until_equal(shop, copy, "t")
+            sink = f"/connectors/{name}-sink"
+            verifier.worker.ask("PUT", f"{sink}/stop")
+            wait_until(
+                lambda: not verifier.worker.ask("GET", f"{sink}/status")[1]["tasks"], seconds=SECONDS, what="a stop"
+            )
+            shop.run("DELETE FROM t WHERE id = -1")
+
+            def is_compacted() -> bool:
+                shop.run("INSERT INTO t SELECT max(id) + 1 FROM t")
+                with Consumer(verifier.bootstrap, topics=[f"{name}.public.t"]) as consumer:
+                    keys = [record.key for batch in consumer.read_ranges(seconds=SECONDS) for record in batch]
+                return all(json.loads(key)["payload"] != {"id": -1} for key in keys)
+
+            wait_until(is_compacted, seconds=120, what="compaction", pause=1)
+            verifier.worker.ask("PUT", f"{sink}/resume")
+            warning = "may have missed a delete: it would lose 1 row"
+            wait_until(
+                lambda: warning in str(verifier.worker.ask("GET", f"{sink}/status")), seconds=SECONDS, what=warning
+            )
+            ottla(verifier, "resync", name, "t")
+            wait_until_equal(shop, copy, "t")
 
 
 @pytest.mark.soak

@@ -21,6 +21,10 @@ class SinkInput(Protocol):
         """Return None if the topic does not exist."""
         ...
 
+    def tombstone_retention_ms(self, topic: str) -> int | None:
+        """Return the delete.retention.ms of a topic that is only compacted, and None for any other."""
+        ...
+
     def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch, None, None]:
         """Yield the committed records between offsets, and an empty batch after waiting briefly in vain.
 

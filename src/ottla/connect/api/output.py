@@ -40,6 +40,10 @@ class Topics(Protocol):
         """Return True if a topic is only compacted, so that retention removes no key's last record."""
         ...
 
+    def tombstone_retention_ms(self, topic: str) -> int | None:
+        """Return the delete.retention.ms of a topic that is only compacted, and None for any other."""
+        ...
+
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
     ) -> Generator[list[StoredRecord], None, None]:

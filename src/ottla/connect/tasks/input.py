@@ -24,6 +24,9 @@ class TaskInput:
     def extent(self, topic: str) -> TopicExtent | None:
         return self._topics.extent(topic)
 
+    def tombstone_retention_ms(self, topic: str) -> int | None:
+        return self._topics.tombstone_retention_ms(topic)
+
     def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch, None, None]:
         with closing(self._topics.read(topic, starts, ends)) as batches:
             for stored in batches:

@@ -109,13 +109,18 @@ class KafkaTopics:
         return found
 
     def keeps_all_keys(self, topic: str) -> bool:
+        return self.tombstone_retention_ms(topic) is not None
+
+    def tombstone_retention_ms(self, topic: str) -> int | None:
         resource = ConfigResource("topic", topic)
-        values = self._started_admin().describe_configs([resource], names=["cleanup.policy"])[resource]
+        names = ["cleanup.policy", "delete.retention.ms"]
+        values = self._started_admin().describe_configs([resource], names=names)[resource]
         if isinstance(values, KafkaError):
             if values.retriable:
                 raise values
-            return False
-        return [value.value for value in values] == ["compact"]
+            return None
+        settings = {value.name: value.value for value in values}
+        return int(settings["delete.retention.ms"] or 0) if settings.get("cleanup.policy") == "compact" else None
 
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]

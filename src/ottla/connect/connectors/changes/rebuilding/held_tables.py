@@ -14,6 +14,7 @@ from msgspec import Struct
 from ottla.connect.api import SinkRecord, TopicPartition
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, RebuildNeededError, TableError
 from ottla.connect.connectors.changes.holds import Holds
+from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input, Rebuild, Target
 from ottla.connect.connectors.changes.rebuilding.routes import Routes, has_earlier_records
 from ottla.runtime.logging import get_logger
@@ -80,6 +81,7 @@ class HeldTables:
         self.routes = Routes(given.context, given.read)
         self._held: dict[str, _Hold] = {}
         self._gaps = Holds()
+        self._absence = absence.Absence(given.context)
         self._is_catching_up = False
         self._committed: dict[TopicPartition, int] = {}
 
@@ -124,6 +126,8 @@ class HeldTables:
     def force_rebuild(self, topic: str) -> list[str]:
         """Begin to replace a topic's tables by its rows, and return them. Raises ``TableError`` if the sink may not."""
         tables = self.routes.tables_of(topic)
+        if not tables:
+            raise TableError(topic, "the topic has no change events with schemas for their keys and rows")
         for table in tables:
             if not self._sink.can_rebuild(table):
                 raise TableError(table, "the sink replaces only copies that it has created")
@@ -156,11 +160,16 @@ class HeldTables:
         self._gaps.note_missed(partition, offsets)
 
     def note_records(self, records: Sequence[SinkRecord]) -> None:
+        """Look at the records of a put before they are written."""
         self._gaps.forget_missed_plain_records(records)
+        for record in self._absence.overdue(records):
+            for table in filter(self._sink.can_rebuild, self.routes.tables_of(record.topic_partition.topic)):
+                self.hold(RebuildNeededError(table, absence.REASON), record)
 
     def assigned(self, partitions: Mapping[TopicPartition, int]) -> None:
         """Take on partitions with their committed offsets, also those whose topic was created again."""
         self._committed.update(partitions)
+        self._absence.assigned(partitions)
         self._gaps.release(partitions)
         for hold in self._held.values():
             for partition in partitions:

@@ -30,6 +30,7 @@ from ottla.connect.connectors.changes.errors import RebuildNeededError, TableErr
 from ottla.connect.connectors.changes.events import is_change_event
 from ottla.connect.connectors.changes.holds import Hold, Holds
 from ottla.connect.connectors.changes.keyless import KeylessEvents
+from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.routes import Routes, has_earlier_records
 from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.databases.address import Address
@@ -79,6 +80,7 @@ class JdbcSinkTask(SinkTask):
             self._routes,
         )
         self._holds = Holds()
+        self._absence = absence.Absence(context)
         self._is_idle = True
         """There has been no put since the last flush."""
         self._backlog_time = time.monotonic()
@@ -100,6 +102,7 @@ class JdbcSinkTask(SinkTask):
         self._keyless.release(offsets)
         self._keyless_tables.assigned(offsets)
         self._holds.release(offsets)
+        self._absence.assigned(offsets)
         for partition in offsets:
             self._store.release(partition)
         return offsets
@@ -114,6 +117,8 @@ class JdbcSinkTask(SinkTask):
             self._backlog_time = time.monotonic()
         self._holds.forget_missed_plain_records(records)
         with self._connected() as session:
+            for record in self._absence.overdue(records) if self._options.rebuilds and self._options.deletes else ():
+                self._rebuild_after_absence(session, record.topic_partition.topic)
             tombstones = (record for record in records if record.value is None and self._options.deletes)
             for topic in {record.topic_partition.topic for record in tombstones if self._reader.lacks_table(record)}:
                 self._routes.sample(topic)
@@ -171,6 +176,11 @@ class JdbcSinkTask(SinkTask):
 
     def first_change(self, change: Change) -> Change | None:
         return self._routes.first_change(change.record.topic_partition.topic, change.table)
+
+    def _rebuild_after_absence(self, session: Session, topic: str) -> None:
+        for name in self._routes.tables_of(topic):
+            if (table := session.destinations.find(name)) is not None and is_own(table):
+                self._rebuilds.request(session.database, Request(table=name, reason=absence.REASON, topics=(topic,)))
 
     def _needs_key(self, _topic: str) -> bool:
         # With a dead letter queue, an event without a key goes there.
