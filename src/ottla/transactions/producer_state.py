@@ -359,7 +359,9 @@ class ProducerStateTable:
         producer_id = next(iter(self._ongoing.values()), None)
         if producer_id is None:
             return False
-        last = self._producers[producer_id].last_timestamp
+        state = self._producers[producer_id]
+        # Kafka goes by the record's timestamp alone, which takes a query that works off old events for a hanging one.
+        last = max(state.last_timestamp, state.active_ms)
         return last > 0 and now_ms - last > max_transaction_timeout_ms + LATE_TRANSACTION_BUFFER_MS
 
     # Ageing, reloading

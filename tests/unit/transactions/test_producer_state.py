@@ -222,6 +222,13 @@ def test_late_transactions_are_noticed() -> None:
     assert log.table.late_transaction(1001 + 360_000, 60_000)
 
 
+def test_a_transaction_of_old_events_is_not_late() -> None:
+    log = Partition()
+    log.append(header(0, flags=TRANSACTIONAL_FLAG, timestamp=1000), now_ms=10**9)
+    assert not log.table.late_transaction(10**9 + 360_000, 60_000)
+    assert log.table.late_transaction(10**9 + 360_001, 60_000)
+
+
 def test_snapshots_keep_the_last_batch_and_open_transactions() -> None:
     log = Partition()
     for n in range(3):
