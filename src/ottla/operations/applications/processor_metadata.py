@@ -9,9 +9,14 @@ that the task has reached the time 70, and that the aggregation in the store ``s
 Kafka Streams keeps the close time of an ``onWindowClose`` aggregation under the same key, and ignores any bytes that
 follow. A value never decreases, so the highest among a task's inputs is the current one. A new key needs a scope in
 ``seek_metadata``.
+
+Entries that would not fit into an offset's metadata are compressed as a whole. Only Ottla reads that form:
+
+    0x7a | zlib stream
 """
 
 import struct
+import zlib
 from collections.abc import Mapping
 from typing import Final
 
@@ -22,8 +27,15 @@ SHAPE_PREFIX: Final = "~"
 CHECKPOINT: Final = struct.Struct(">I16sqq?")
 """Any number of these follow the entries (``streams/runtime/checkpoints``): the CRC-32 of a changelog's name, which may
 have 249 characters, and the fields of its checkpoint."""
+SUBTOPOLOGY: Final = struct.Struct(">H")
+"""The number of the task's sub-topology ends the metadata."""
+METADATA_BYTES_MAX: Final = 4096
+"""Kafka's default of ``offset.metadata.max.bytes``."""
+PAYLOAD_BYTES_MAX: Final = METADATA_BYTES_MAX // 4 * 3 - SUBTOPOLOGY.size
+"""What Base64 leaves of that for the entries and the checkpoints."""
 
 _VERSION: Final = 2
+_COMPRESSED: Final = b"\x7a"
 _UNKNOWN_TIME: Final = -1
 _HEAD: Final = struct.Struct(">bq")
 _SIZE: Final = struct.Struct(">I")
@@ -36,11 +48,14 @@ def pack_processor_metadata(processor_metadata: Mapping[str, int]) -> bytes:
     parts = [_HEAD.pack(_VERSION, processor_metadata.get(STREAM_TIME, _UNKNOWN_TIME)), _SIZE.pack(len(named))]
     for name, value in named.items():
         parts += _SIZE.pack(len(name)), name, _VALUE.pack(max(-_VALUE_MAX, min(value, _VALUE_MAX)))
-    return b"".join(parts)
+    packed = b"".join(parts)
+    return packed if len(packed) <= PAYLOAD_BYTES_MAX else _COMPRESSED + zlib.compress(packed)
 
 
 def unpack_processor_metadata(data: bytes) -> tuple[dict[str, int], bytes]:
     """Return the processor metadata, and the bytes after it. Raises ``ValueError`` and ``struct.error``."""
+    if data.startswith(_COMPRESSED):
+        data = _decompressed(data[len(_COMPRESSED) :])
     version, time = _HEAD.unpack_from(data)
     if version != _VERSION:
         raise ValueError(f"unknown metadata version {version}")
@@ -54,3 +69,15 @@ def unpack_processor_metadata(data: bytes) -> tuple[dict[str, int], bytes]:
         (processor_metadata[data[start:end].decode()],) = _VALUE.unpack_from(data, end)
         position = end + _VALUE.size
     return processor_metadata, data[position:]
+
+
+def _decompressed(data: bytes) -> bytes:
+    """Return the content of a zlib stream, followed by the bytes after it."""
+    decompressor = zlib.decompressobj()
+    try:
+        packed = decompressor.decompress(data)
+    except zlib.error as error:
+        raise ValueError(f"damaged metadata: {error}") from None
+    if not decompressor.eof:
+        raise ValueError("truncated metadata")
+    return packed + decompressor.unused_data

@@ -23,21 +23,19 @@ from ottla.client import TopicPartition
 from ottla.operations.applications.loss_counts import is_loss_key
 from ottla.operations.applications.processor_metadata import (
     CHECKPOINT,
+    PAYLOAD_BYTES_MAX,
+    SUBTOPOLOGY,
     pack_processor_metadata,
     unpack_processor_metadata,
 )
 from ottla.streams.event_time.reorder import is_cursor_key
 from ottla.streams.stores import StateError
 
-METADATA_BYTES_MAX: Final = 4096
-"""Kafka's default of ``offset.metadata.max.bytes``."""
 DELETED: Final = "the topic was deleted"
 
 _PREFIX: Final = "ottla-changelogs-1:"
 _KAFKA_STREAMS: Final = re.compile(r"(?:A[Qg]A|A[fv]/)[A-Za-z0-9+/]{9,}={0,2}")
 """Base64 of the version 1 or 2 and a partition time."""
-_SUBTOPOLOGY: Final = struct.Struct(">H")
-_PAYLOAD_BYTES_MAX: Final = METADATA_BYTES_MAX // 4 * 3 - _SUBTOPOLOGY.size
 
 
 class Checkpoint(Struct, frozen=True, kw_only=True):
@@ -76,8 +74,8 @@ def encode(
     if not entries and not processor_metadata and subtopology is None:
         return ""
     packed = pack_processor_metadata(processor_metadata or {})
-    fitting = max(0, _PAYLOAD_BYTES_MAX - len(packed)) // CHECKPOINT.size
-    trailer = b"" if subtopology is None else _SUBTOPOLOGY.pack(subtopology)
+    fitting = max(0, PAYLOAD_BYTES_MAX - len(packed)) // CHECKPOINT.size
+    trailer = b"" if subtopology is None else SUBTOPOLOGY.pack(subtopology)
     return b64encode(packed + b"".join(entries[:fitting]) + trailer).decode()
 
 
@@ -128,7 +126,7 @@ def has_checkpoints(metadata: str) -> bool:
 
 def is_full(metadata: str) -> bool:
     """Return True if the metadata had no room for another checkpoint, so that some may be missing."""
-    return len(metadata) // 4 * 3 + CHECKPOINT.size > _PAYLOAD_BYTES_MAX
+    return len(metadata) // 4 * 3 + CHECKPOINT.size > PAYLOAD_BYTES_MAX
 
 
 def decode_subtopology(metadata: str) -> int | None:
@@ -174,7 +172,7 @@ def _parse(metadata: str) -> _Metadata:
         data = b64decode(metadata.removeprefix(_PREFIX))
         processor_metadata, data = ({}, data) if metadata.startswith(_PREFIX) else unpack_processor_metadata(data)
         end = len(data) - len(data) % CHECKPOINT.size
-        subtopology = _SUBTOPOLOGY.unpack(data[end:])[0] if data[end:] else None
+        subtopology = SUBTOPOLOGY.unpack(data[end:])[0] if data[end:] else None
         return _Metadata(processor_metadata, list(CHECKPOINT.iter_unpack(data[:end])), subtopology)
     except (ValueError, struct.error):
         return _Metadata()

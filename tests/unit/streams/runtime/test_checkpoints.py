@@ -5,14 +5,15 @@ from __future__ import annotations
 import struct
 from base64 import b64encode
 from itertools import product
+from random import Random
 from typing import Any
 from zlib import crc32
 
 import pytest
 from msgspec.structs import replace
 
+from ottla.operations.applications.processor_metadata import METADATA_BYTES_MAX
 from ottla.streams.runtime.checkpoints import (
-    METADATA_BYTES_MAX,
     Checkpoint,
     decode,
     decode_processor_metadata,
@@ -94,6 +95,18 @@ def test_processor_metadata_is_committed_with_checkpoints_and_the_highest_value_
     assert decode(crowded, "topic0") == checkpoint
     others = [encode({}, {"a": 7, "b": 1}), "", "AgAAAAAAAAAB"]
     assert decode_processor_metadata([crowded, *others]) == {"a": 7, "b": 2**63 - 1, "stream-time": 1}
+
+
+def test_the_metadata_of_a_join_with_many_tables_fits_into_an_offset() -> None:
+    random = Random(1)
+    fields = ("order:event-time", "order:newest-record", "order:held-from", "versions.stream-time", "versions.end")
+    names = (f"Join-{number}-{field}" for number in range(30) for field in fields)
+    entries = {name: 1_700_000_000_000 + random.randrange(10**7) for name in ("stream-time", *names)}
+    metadata = encode({"topic": COMMITTED}, entries, subtopology=3)
+    assert len(metadata) <= METADATA_BYTES_MAX
+    assert decode_processor_metadata([metadata]) == entries
+    assert (decode(metadata, "topic"), decode_subtopology(metadata)) == (COMMITTED, 3)
+    assert decode_processor_metadata([metadata[:400], metadata[:4] + metadata[8:]]) == {}
 
 
 def test_processor_metadata_has_the_format_of_kafka_streams() -> None:

@@ -6,8 +6,9 @@ from typing import Any
 import pytest
 
 from ottla.client import OffsetAndMetadata
+from ottla.operations.applications.processor_metadata import METADATA_BYTES_MAX
 from ottla.streams import App, Calendar, Hopping, Session, Sliding, StateError, Tumbling
-from ottla.streams.runtime.checkpoints import METADATA_BYTES_MAX, Checkpoint, encode
+from ottla.streams.runtime.checkpoints import Checkpoint, encode
 from ottla.streams.runtime.compatibility.check import StateCheck
 from ottla.streams.runtime.compatibility.shapes import shape_metadata
 from ottla.streams.topology import SubTopology, Topology
