@@ -22,6 +22,8 @@ from ottla.sql.plan import steps
 from ottla.sql.plan.commands import Query
 from ottla.sql.plan.relation import Relation
 from ottla.streams.partitioning.inputs import keyed_parts
+from ottla.streams.runtime.settings import RECORD_BYTES_MAX
+from ottla.streams.runtime.topics import create_with_size_limits
 
 log = get_logger(__name__)
 
@@ -84,7 +86,9 @@ async def provide_late_topic(query: Query, cluster: Cluster) -> None:
     if name not in topics and (result := topics.get(query.sink.topic)) is not None:
         longest_ms = _longer(DEFAULT_RETENTION_MS, *[await _own_retention_ms(topic, cluster) for topic in topics])
         config = _stated_config("delete", None if longest_ms == DEFAULT_RETENTION_MS else longest_ms)
-        await _create_topic(NewTopic(name, len(result.partitions), replicas_of(result), config), cluster)
+        late = NewTopic(name, len(result.partitions), replicas_of(result), config)
+        await create_with_size_limits(cluster.admin, [late], {name: RECORD_BYTES_MAX})
+        await _wait_until_listed(name, cluster)
 
 
 async def register_schemas(relation: Relation, cluster: Cluster) -> None:
@@ -298,11 +302,15 @@ def _stated_config(cleanup_policy: str | None, retention_ms: int | None) -> dict
 
 
 async def _create_topic(topic: NewTopic, cluster: Cluster) -> None:
-    """Create a topic, and wait until the next statement can find it: Apache Kafka responds before brokers list it."""
     result = (await cluster.admin.create_topics([topic]))[topic.name]
     if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
         raise result
+    await _wait_until_listed(topic.name, cluster)
+
+
+async def _wait_until_listed(topic: str, cluster: Cluster) -> None:
+    """Wait until the next statement can find a new topic: Apache Kafka responds before brokers list it."""
     for backoff_seconds in LISTING_BACKOFF_SECONDS:
-        if await cluster.find_topics(topic.name):
+        if await cluster.find_topics(topic):
             return
         await asyncio.sleep(backoff_seconds)

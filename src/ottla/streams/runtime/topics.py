@@ -69,11 +69,13 @@ async def create_topics(
     ]
     wanted = [topic for topic in wanted if topic.name not in existing]
     record_bytes_max = max(RECORD_BYTES_MAX, settings.producer["max_request_size"])
-    existing |= await _create(admin, wanted, dict.fromkeys([*internal, *copies], record_bytes_max))
+    existing |= await create_with_size_limits(admin, wanted, dict.fromkeys([*internal, *copies], record_bytes_max))
     return existing | internal
 
 
-async def _create(admin: Admin, topics: Sequence[NewTopic], size_limits: Mapping[str, int]) -> dict[str, int]:
+async def create_with_size_limits(
+    admin: Admin, topics: Sequence[NewTopic], size_limits: Mapping[str, int]
+) -> dict[str, int]:
     """Create topics, some with a default for ``max.message.bytes``. Return the partition counts of the new ones."""
     requested = [
         replace(topic, config={_SIZE_LIMIT: str(size_limits[topic.name]), **topic.config})
@@ -93,7 +95,7 @@ async def _create(admin: Admin, topics: Sequence[NewTopic], size_limits: Mapping
         elif result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
             raise result
     if refused:
-        counts |= await _create(admin, [topic for topic in topics if topic.name in refused], {})
+        counts |= await create_with_size_limits(admin, [topic for topic in topics if topic.name in refused], {})
     return counts
 
 

@@ -360,3 +360,4 @@ async def test_a_late_topic_keeps_old_rows_as_long_as_their_source(retention_ms:
         "SELECT k, COUNT(*) FROM old WINDOW TUMBLING (SIZE 1 HOUR) GROUP BY k;"
     )
     assert engine.admin.topics["late"].config.get("retention.ms") == inherited
+    assert engine.admin.topics["late"].config["max.message.bytes"] == str(96 * 1024 * 1024)
