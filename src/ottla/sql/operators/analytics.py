@@ -23,6 +23,7 @@ from ottla.streams.dsl.flow import Flow, key_value_store
 from ottla.streams.event_time.sorting import Sort
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.stateless import flattened, transform
+from ottla.streams.stores.sequences import resume_sequence
 from ottla.streams.topology import Build
 
 Row = Sequence[Any]
@@ -143,8 +144,9 @@ class Rank(Operator):
         self._arrivals_key = f"{step.store.name}.arrivals"
         self._context = context
         self._forward = forward
-        if not of_table and self._arrivals_key not in context.processor_metadata and (last := self._last_arrival()):
-            context.processor_metadata[self._arrivals_key] = last
+        if not of_table:
+            keys = (key for key, value, _ in self._store.scan() if not value.startswith(_ROWS))  # Others are cutoffs.
+            resume_sequence(context.processor_metadata, self._arrivals_key, (int.from_bytes(key[-8:]) for key in keys))
 
     def process(self, batch: Batch) -> None:
         batch, changes = self._context.apply(self._changes, batch, batch.keys, batch.values, batch.timestamps)
@@ -192,11 +194,6 @@ class Rank(Operator):
             processor_metadata[self._arrivals_key] = processor_metadata.get(self._arrivals_key, 0) + 1
             tie_breaker = processor_metadata[self._arrivals_key].to_bytes(8)
         return _ROWS + self._sort_key_of(row) + tie_breaker
-
-    def _last_arrival(self) -> int:
-        """Return the highest tie-breaker of a stream's rows, for offsets that have lost their metadata."""
-        keys = (key for key, value, _ in self._store.scan() if not value.startswith(_ROWS))  # Others are cutoffs.
-        return max((int.from_bytes(key[-8:]) for key in keys), default=0)
 
     def _add_copies(self, key: bytes, row: Row, copies: int, timestamp: int) -> None:
         stored, _ = self._store.read(key)

@@ -24,6 +24,7 @@ from ottla.streams.batch import Batch, Headers
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.result_budget import DueResults
 from ottla.streams.stores import StoreSpec
+from ottla.streams.stores.sequences import resume_sequence
 from ottla.streams.stores.spec import event_time_key
 from ottla.streams.topology import Node, Topology
 
@@ -102,6 +103,10 @@ class _Waiting(DueResults):
         self._forwarded_key = f"{name}:forwarded"
         self._first = next((key for key, _, _ in self._store.scan(b"", _ROWS)), None)
         """The lowest key. A scan that began earlier would have to skip the deleted ones."""
+        stored = (int.from_bytes(key[_NUMBER_BYTES:]) for key, _, _ in self._store.scan(b"", _ROWS))
+        resume_sequence(self._processor_metadata, self._sequence_key, stored)
+        for last, _, _ in islice(self._store.scan(b"", _ROWS, reverse=True), 1):  # A seek may have dropped its time.
+            self._processor_metadata[self._newest_key] = max(self.newest_time, _time_of(last))
         context.budget.resume(self)
 
     @property

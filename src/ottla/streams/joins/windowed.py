@@ -26,7 +26,7 @@ from ottla.streams.operators.result_budget import DueResults
 from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.segmented import SegmentedStore
 from ottla.streams.stores.spec import event_time_key
-from ottla.streams.stores.window import next_sequence
+from ottla.streams.stores.window import Tails
 from ottla.streams.windows.idle import IdleClock
 
 
@@ -95,6 +95,7 @@ class StreamJoinSide(Operator, DueResults):
         self._after_ms = join.reach_ms[side]
         self._own = state.entries[side]
         self._other = state.entries[other]
+        self._next_sequence = Tails(self._own, context.processor_metadata).next
         self._own_records = state.records[side]
         self._other_records = state.records[other]
         self._own_unmatched = state.unmatched.get(side)
@@ -243,7 +244,7 @@ class StreamJoinSide(Operator, DueResults):
             pairs.append(_Pair(index, timestamp, None))  # It can never match, so it need not wait.
             return None
         # Kafka Streams spends a sequence number on a null value too.
-        sequence = next_sequence(self._own.spec.name, self._context.processor_metadata)
+        sequence = self._next_sequence()
         if value is None:
             return "null value"
         self._own_records.add(key, timestamp, sequence, value)

@@ -20,6 +20,7 @@ from ottla.streams.operators.result_budget import DueResults
 from ottla.streams.operators.stateless import batch_of
 from ottla.streams.operators.tables import View
 from ottla.streams.stores import StoreSpec
+from ottla.streams.stores.sequences import resume_sequence
 from ottla.streams.stores.spec import event_time_key
 from ottla.streams.stores.versioned import Versions
 
@@ -105,6 +106,8 @@ class GraceBuffer(Operator, DueResults):
         self.timed_stores = (store.name,)
         self._floor = b""
         """No buffered record sorts below this."""
+        stored = (int.from_bytes(store_key[-_INT.size :]) for store_key, _, _ in self._store.scan())
+        resume_sequence(context.processor_metadata, self._sequence_key, stored)
         if (
             self._time_key in context.processor_metadata
             and next(self._store.scan(b"", self._due_below()), None) is not None

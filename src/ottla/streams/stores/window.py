@@ -6,6 +6,7 @@ from typing import Any, Final, Generic, TypeVar
 from ottla.formats.serdes import Serde
 from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.stores.segmented import Row, SegmentedSpec, SegmentedStore, check_time, segmented_settings
+from ottla.streams.stores.sequences import resume_sequence
 from ottla.streams.stores.store import Store
 from ottla.streams.windows.keys import Windowed, time_windowed_serde
 
@@ -49,11 +50,20 @@ def window_store_spec(
     )
 
 
-def next_sequence(store: str, processor_metadata: dict[str, int]) -> bytes:
-    """Return the tail of the next entry of a store with duplicates."""
-    metadata_key = f"{store}:sequence"
-    sequence = processor_metadata[metadata_key] = processor_metadata.get(metadata_key, 0) + 1
-    return (sequence & _SEQUENCE_MAX).to_bytes(len(NO_SEQUENCE))
+class Tails:
+    """Numbers the entries of a store with duplicates."""
+
+    def __init__(self, entries: SegmentedStore, processor_metadata: dict[str, int]) -> None:
+        self._processor_metadata = processor_metadata
+        self._sequence_key = f"{entries.spec.name}:sequence"
+        split = entries.spec.layout.split
+        stored = (int.from_bytes(split(local_key)[2]) for local_key, _, _ in entries.store.scan())
+        resume_sequence(processor_metadata, self._sequence_key, stored)
+
+    def next(self) -> bytes:
+        processor_metadata = self._processor_metadata
+        sequence = processor_metadata[self._sequence_key] = processor_metadata.get(self._sequence_key, 0) + 1
+        return (sequence & _SEQUENCE_MAX).to_bytes(len(NO_SEQUENCE))
 
 
 class WindowStore(Generic[K, V]):
@@ -71,7 +81,7 @@ class WindowStore(Generic[K, V]):
         self._now = now
         self._entries = SegmentedStore(store, marks)
         self._serialize = self._entries.inner_key.serialize
-        self._processor_metadata = {} if marks is None else marks
+        self._tails = Tails(self._entries, marks) if store.spec.duplicates and marks is not None else None
 
     def get(self, key: K, start: int) -> V | None:
         """Return the value of a key in the window with this start, or None. With duplicates, return the last."""
@@ -91,7 +101,8 @@ class WindowStore(Generic[K, V]):
         check_time(start, "the start of a window")
         serialized, data, tail = self._serialize(key), self._store.encode(value), NO_SEQUENCE
         if self._spec.duplicates:
-            tail = next_sequence(self._spec.name, self._processor_metadata)
+            self._tails = self._tails or Tails(self._entries, {})
+            tail = self._tails.next()
             if data is None:
                 return
         self._entries.write(serialized, start, tail, data, self._now() if timestamp is None else timestamp)

@@ -21,10 +21,10 @@ class Sorter:
         self._backend = MemoryBackend()
         self.task = self._start({}, sorts=True)
 
-    def restart(self, *, sorts: bool) -> None:
+    def restart(self, *, sorts: bool, keeps_metadata: bool = True) -> None:
         self.task.flush()
         self.task.stores["buffer"].commit(0)
-        self.task = self._start(self.task.processor_metadata, sorts=sorts)
+        self.task = self._start(self.task.processor_metadata if keeps_metadata else {}, sorts=sorts)
 
     def process(self, records: Records) -> Records:
         keys: list[bytes | None] = [key.encode() for key, _ in records]
@@ -78,3 +78,11 @@ def test_a_buffer_that_is_switched_off_forwards_its_rest_first_and_can_be_switch
     sorter.restart(sorts=True)
     assert sorter.process([("f", 60), ("e", 50)]) == []
     assert sorter.release(float("inf")) == [("e", 50), ("f", 60)]
+
+
+def test_waiting_records_outlast_offsets_that_have_lost_their_metadata() -> None:
+    sorter = Sorter("events")
+    sorter.process([("a", 10), ("z", 30)])
+    sorter.restart(sorts=True, keeps_metadata=False)
+    assert sorter.process([("b", 10)]) == []
+    assert sorter.release(float("inf")) == [("a", 10), ("b", 10), ("z", 30)]

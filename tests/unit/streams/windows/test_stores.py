@@ -108,6 +108,10 @@ def test_duplicates_are_kept_in_order_also_after_a_restore() -> None:
     assert windows.get(b"a", 5) == "y"
     assert [key[-4:] for key, _, _ in changelog] == [b"\0\0\0\1", b"\0\0\0\3"]
 
+    windows = WindowStore(restored(spec, changelog), {})  # The offsets have lost their metadata.
+    windows.put(b"a", 5, "z", 5)
+    assert [value for _, value in windows.fetch(b"a")] == ["x", "y", "z"]
+
 
 def test_only_a_session_that_may_be_in_the_changelog_gets_a_tombstone() -> None:
     store = Store(session_store_spec("s", STRING, STRING, retention_ms=100), MemoryBackend())
