@@ -230,7 +230,7 @@ def test_the_history_of_a_terminated_query_is_read_by_time_unless_it_lacks_versi
     count = "SELECT k, COUNT(*) AS n FROM tapped GROUP BY k"
     wait_drained(server, create(server, f"CREATE TABLE all_taps AS {count};"))
     (entity,) = server.run(f"CREATE STREAM rough_taps AS {join.format('all_taps')};")
-    assert "RECOMPUTE that query's table" in entity["warnings"][0]["message"]
+    assert "RECOMPUTE TABLE ALL_TAPS now" in entity["warnings"][0]["message"]
     (entity,) = server.run("RECOMPUTE TABLE all_taps;")
     assert "lacks versions" not in str(entity["warnings"])
     numbered = [{"ID": second, "N": number} for number, second in enumerate(sorted(seconds), 1)]

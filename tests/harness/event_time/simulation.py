@@ -138,7 +138,7 @@ class Instance:
     def warnings(self) -> list[str]:
         for _ in range(2):  # A warning needs two equal observations.
             self._observer.request_if_needed()
-        return list(self._health.upstream_warnings.values())
+        return list(filter(None, [self._health.hold_warning]))
 
     async def commit(self) -> None:
         for intake in self.running.values():

@@ -153,6 +153,11 @@ class RunningQuery:
         return () if self._worker is None else tuple(self._worker.inspector.health.upstream_warnings.values())
 
     @property
+    def hold_warning(self) -> str | None:
+        """The delayed records that its results wait for."""
+        return None if self._worker is None else self._worker.inspector.health.hold_warning
+
+    @property
     def stalled_by(self) -> tuple[str, ...]:
         """The groups of the queries and applications before it that it waits for, and that make no progress."""
         return () if self._worker is None else self._worker.inspector.health.stalled_by

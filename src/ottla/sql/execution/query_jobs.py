@@ -45,6 +45,11 @@ UPSTREAM_UNORDERED: Final = (
     "be wrong. SHOW QUERIES has the cause for a user with Describe on the cluster"
 )
 """It stands for ``QueryStatus.upstream_warnings``."""
+UPSTREAM_HELD: Final = (
+    "results wait for delayed records in an outer join, a final window or OVER, which gets no newer input. To release "
+    "them without new input, give it IDLE"
+)
+"""It stands for ``QueryStatus.hold_warning``."""
 
 
 class PersistentSpecification(Struct, frozen=True, kw_only=True):
@@ -135,10 +140,21 @@ class QueryStatus(Struct, frozen=True, kw_only=True):
     """The groups of the queries and applications before it that it waits for, and that make no progress."""
     upstream_warnings: tuple[str, ...] = ()
     """They name groups and their topics, so they are only for users that may list all groups."""
+    hold_warning: str | None = None
+    """The delayed records that its results wait for. It can name a group too."""
     throttled: str | None = None
     """The quota that slows it down, if one does."""
     recomputation: Literal["CATCHING_UP", "REPLACED"] | None = None
     """Its part in a recomputation, which only the server knows."""
+
+    def input_warnings(self, *, names_groups: bool) -> tuple[str, ...]:
+        """Return why its input is out of order, and which delayed records it waits for."""
+        warnings = self.upstream_warnings
+        if warnings and not names_groups:
+            warnings = (UPSTREAM_UNORDERED,)
+        if self.hold_warning is None:
+            return warnings
+        return (*warnings, self.hold_warning if names_groups else UPSTREAM_HELD)
 
 
 async def run_persistent_query(context: JobContext) -> None:
@@ -182,6 +198,7 @@ async def run_persistent_query(context: JobContext) -> None:
             outage=running.outage,
             stalled_by=running.stalled_by,
             upstream_warnings=running.upstream_warnings,
+            hold_warning=running.hold_warning,
         )
 
     async with AsyncExitStack() as stack:

@@ -21,8 +21,8 @@ MERGED_UPDATES: Final = (
 )
 MISSING_VERSIONS: Final = (
     "a table of this join lacks versions of its rows, because a foreign-key join or a query over delayed rows has "
-    "computed it before a stream was joined with it, so events can meet the wrong rows. RECOMPUTE that query's table "
-    "now, or compute it in a subquery of the join"
+    "computed it before a stream was joined with it, so events can meet the wrong rows. RECOMPUTE {tables} now, or "
+    "compute it in a subquery of the join"
 )
 TERMINATED_TABLE: Final = (
     "a table of this join lacks versions of its rows, and the query that has computed it is terminated, so old events "
@@ -34,12 +34,15 @@ OUTDATED_READER: Final = (
 )
 
 
-async def history_warnings(started: Sequence[Query], catalog: Catalog, admin: Admin) -> list[str]:
+async def history_warnings(
+    started: Sequence[Query], catalog: Catalog, admin: Admin, visible_ids: Collection[str]
+) -> list[str]:
     """Return the warnings about the queries that a statement has just created."""
-    warnings = [MISSING_VERSIONS] if any(lacks_versions(query.plan, catalog) for query in started) else []
+    joined = [join.right for query in started for join in table_lookups(query.plan) if not join.current]
+    lacking = [writer for table in joined for writer in catalog.delays().lacking_writers(table)]
     replaying = [query for query in started if query.settings.get(OFFSET_RESET) != "latest"]
     lineage = Lineage(catalog.queries.values())
-    warnings += [warning for query in started for warning in timing_warnings(query.plan, lineage, catalog.delays())]
+    warnings = [warning for query in started for warning in timing_warnings(query.plan, lineage, catalog.delays())]
     warnings += [OUTDATED_READER.format(name=name) for name in outdated_readers(started, catalog)]
     tables = [join.right for query in replaying for join in table_lookups(query.plan) if not join.current]
     topics = {topic for table in tables for topic in lineage.topics_before(table)}
@@ -53,10 +56,20 @@ async def history_warnings(started: Sequence[Query], catalog: Catalog, admin: Ad
             continue
         count = await _count_records(lineage.topics_before(writer.plan.root), admin)
         if writer.plan.sorts_on_demand and count:
-            warnings.append(MISSING_VERSIONS)
+            lacking.append(writer)
         elif count > UNCOALESCED_RECORDS:
             warnings.append(MERGED_UPDATES)
+    if lacking or any(lacks_versions(query.plan, catalog) for query in started):
+        warnings.insert(0, MISSING_VERSIONS.format(tables=_tables_to_recompute(lacking, lineage, visible_ids)))
     return list(dict.fromkeys(warnings))
+
+
+def _tables_to_recompute(lacking: Sequence[Query], lineage: Lineage, visible_ids: Collection[str]) -> str:
+    """Name the first of the results that lack versions, since RECOMPUTE includes those behind them."""
+    first = [query for query in lacking if not any(writer in lacking for writer in lineage.upstream_of(query.plan))]
+    if not first or any(query.id not in visible_ids for query in first):
+        return "that query's table"
+    return ", then ".join(dict.fromkeys(f"TABLE {query.sink.name}" for query in first if query.sink is not None))
 
 
 def lacks_versions(plan: steps.Plan, catalog: Catalog) -> bool:

@@ -17,7 +17,7 @@ from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.security.callers import Caller
 from ottla.sql.execution.authorization import visible_catalog
 from ottla.sql.execution.engine import Engine
-from ottla.sql.execution.query_jobs import UPSTREAM_STALLED, UPSTREAM_UNORDERED
+from ottla.sql.execution.query_jobs import UPSTREAM_STALLED
 from ottla.sql.execution.remote_queries import RemotePersistentQuery
 from ottla.sql.health.losses import drops_of, last_text
 from ottla.sql.other_servers import SERVERS_GROUP, client_of, other_addresses, own_address
@@ -101,9 +101,8 @@ class QueryHealth:
 
     def _status(self, query: RemotePersistentQuery, tasks: Sequence[TaskStatus], *, has_replied: bool) -> JobStatus:
         status, query_id = query.status, query.specification.query.id
-        job = JobStatus(name=query_id, instance=self._address, state="running", warnings=status.losses.warnings)
-        if status.upstream_warnings:
-            job = replace(job, warnings=(*job.warnings, UPSTREAM_UNORDERED))
+        warnings = (*status.losses.warnings, *status.input_warnings(names_groups=False))
+        job = JobStatus(name=query_id, instance=self._address, state="running", warnings=warnings)
         if status.stalled_by:
             job = replace(job, warnings=(*job.warnings, UPSTREAM_STALLED))
         # The server pauses a query whose author has lost a permission. No user has asked for that pause.

@@ -55,6 +55,14 @@ class Delays:
         """Return True if delays keep some versions of a table from being computed, even while it is joined."""
         return any(map(self._loses_versions, self._before(table, _table_inputs)))
 
+    def lacking_writers(self, table: steps.Step) -> list[Query]:
+        """Return the queries before a table that leave out such versions."""
+        before = list(self._before(table, _table_inputs))
+        losing = {id(step) for step in before if self._loses_versions(step)}
+        topics = dict.fromkeys(step.relation.topic for step in before if isinstance(step, steps.Scan))
+        writers = (writer for topic in topics for writer in self._lineage.writers_of(topic))
+        return [writer for writer in writers if not losing.isdisjoint(map(id, steps.walk(writer.plan.root)))]
+
     def has_all_versions(self, plan: steps.Plan) -> bool:
         """Return True if a query has written every version of its rows, even if no stream was joined with them."""
         chain = (plan, *(query.plan for query in self._lineage.upstream_of(plan)))

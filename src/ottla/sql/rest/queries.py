@@ -313,7 +313,7 @@ async def _pull_result(
         is_administrator = await caller.is_administrator()
         status = query.table.status
         losses = incompleteness.of_query(persistent, status.losses, lambda _: is_administrator)
-        upstream = status.upstream_warnings if is_administrator else ()
+        upstream = status.input_warnings(names_groups=True) if is_administrator else ()
         losses = replace(losses, warnings=(*losses.warnings, *upstream, *query.warnings))
         rows += form.warnings(warnings_of(losses, subject))
 

@@ -10,7 +10,7 @@ from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.security.callers import Caller
 from ottla.sql.execution.authorization import HIDDEN_FAILURE
 from ottla.sql.execution.engine import Engine
-from ottla.sql.execution.query_jobs import UPSTREAM_STALLED, UPSTREAM_UNORDERED, QueryStatus
+from ottla.sql.execution.query_jobs import UPSTREAM_STALLED, QueryStatus
 from ottla.sql.execution.recomputation.status import with_recomputation
 from ottla.sql.execution.remote_queries import RemotePullQuery
 from ottla.sql.health.losses import Incompleteness
@@ -128,7 +128,7 @@ async def statuses_of(engine: Engine, catalog: Catalog, caller: Caller) -> dict[
     def may_show(query: Query) -> bool:
         return query.id in catalog.queries and not catalog.hides_progress(query)
 
-    has_groups = any(job.status.upstream_warnings or job.status.stalled_by for job in running.values())
+    has_groups = any(job.status.input_warnings(names_groups=True) or job.status.stalled_by for job in running.values())
     names_groups = has_groups and await caller.may(Operation.DESCRIBE, CLUSTER)
     statuses = {}
     for query in queries:
@@ -140,9 +140,7 @@ async def statuses_of(engine: Engine, catalog: Catalog, caller: Caller) -> dict[
             recomputation = catalog.recomputation_of(query.id)
             wait = None if recomputation is None else engine.switch.waits.get(recomputation.id)
             status = with_recomputation(status, query, catalog, engine.switch.lags.get(query.id), wait)
-        upstream = status.upstream_warnings
-        if upstream and not names_groups:
-            upstream = (UPSTREAM_UNORDERED,)
+        upstream = status.input_warnings(names_groups=names_groups)
         waits = [_waiting_warning(group, engine, catalog, names_groups=names_groups) for group in status.stalled_by]
         losses = replace(status.losses, warnings=(*status.losses.warnings, *upstream, *waits))
         statuses[query.id] = replace(status, failure=catalog.revoked.get(query.id, status.failure), losses=losses)

@@ -132,7 +132,8 @@ class StatementRoutes:
                 created = [query for query in accepted.change.started if query.id not in running]
                 status = entities.command_status(accepted, engine.metastore)
                 warnings += accepted.warnings
-                warnings += await history_warnings(created, engine.catalog, engine.cluster.admin)
+                visible = await visible_catalog(caller, engine.catalog)
+                warnings += await history_warnings(created, engine.catalog, engine.cluster.admin, visible.queries)
                 return status | {"warnings": [{"message": message} for message in warnings]}
             case _ if isinstance(statement, Listing):
                 return await self._listing(statement, parsed.text, session)

@@ -118,6 +118,7 @@ class Inspector(Struct, kw_only=True):
         warnings = [split_keys_warning(self.topology.name, split_inputs)] if split_inputs else []
         warnings += self.tasks.ordering.warnings()
         warnings += list(self.health.upstream_warnings.values())
+        warnings += filter(None, [self.health.hold_warning])
         warnings += map(stall_warning, self.health.stalled_by)
         if replaced := self.replaced_timestamps():
             warnings.append(replacement_warning(replaced))

@@ -39,6 +39,8 @@ class Health:
         """When the tasks were called, on the monotonic clock, as long as they have not returned."""
         self.upstream_warnings: dict[str, str] = {}
         """By subject, why the tasks do not wait for an application before them, or do not sort what it writes."""
+        self.hold_warning: str | None = None
+        """The delayed records that results wait for. These results are late, but not wrong."""
         self.stalled_by: tuple[str, ...] = ()
         """The groups of the other applications that tasks wait for, and that make no progress."""
         self._commit_began: float | None = None
@@ -64,6 +66,12 @@ class Health:
         if subject not in self.upstream_warnings:
             log.warning(message, app=app)
         self.upstream_warnings[subject] = message
+
+    def warn_of_hold(self, message: str | None, app: str) -> None:
+        """Put the warning into the status, or remove it, and log when the wait begins."""
+        if message is not None and self.hold_warning is None:
+            log.warning(message, app=app)
+        self.hold_warning = message
 
     @contextmanager
     def committing(self) -> Iterator[None]:

@@ -245,6 +245,22 @@ def test_only_the_first_statement_of_a_join_warns_of_the_history_of_its_table(en
     assert [len(created["warnings"]), len(replaced["warnings"])] == [1, 0]
 
 
+def test_a_join_names_the_first_table_that_lacks_versions_and_its_recomputation_ends_the_warning(
+    engine: OfflineEngine,
+) -> None:
+    engine.admin.offsets = AsyncMock(return_value={0: (0, 0)})
+    *_, joined, recomputed = entities(
+        """CREATE TABLE cars (id INT PRIMARY KEY, user STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
+        CREATE TABLE owned AS SELECT id, n FROM cars JOIN t ON cars.user = t.user;
+        CREATE TABLE sizes AS SELECT n, COUNT(*) AS cars FROM owned GROUP BY n;
+        CREATE STREAM j AS SELECT sizes.n, cars FROM s JOIN sizes ON CAST(s.n AS BIGINT) = sizes.n;
+        RECOMPUTE TABLE owned;""",
+        engine,
+    )
+    assert "RECOMPUTE TABLE OWNED now" in str(joined["warnings"])
+    assert "lacks versions" not in str(recomputed["warnings"])
+
+
 @pytest.mark.parametrize("may_list_groups", [True, False])
 async def test_warnings_name_the_group_of_an_application_only_to_a_user_that_may_list_groups(
     may_list_groups: bool,
@@ -252,9 +268,14 @@ async def test_warnings_name_the_group_of_an_application_only_to_a_user_that_may
     engine = OfflineEngine()
     await engine.run(STREAM + TABLE)
     (query_id,) = engine.catalog.queries
-    status = QueryStatus(upstream_warnings=("application payroll is before this one",), stalled_by=("payroll",))
+    status = QueryStatus(
+        upstream_warnings=("application payroll is before this one",),
+        hold_warning="results wait for delayed records in task 0 of payroll",
+        stalled_by=("payroll",),
+    )
     engine.queries = Mock(running={query_id: AsyncMock(status=status)}, of_application=lambda _: None)
     engine.losses = Mock(counts=AsyncMock(return_value=None), has_split_keys=lambda _: False)
     caller = AsyncMock(**{"may.return_value": may_list_groups})
     warnings = (await statuses_of(engine, engine.catalog, caller))[query_id].losses.warnings
-    assert ["payroll" in warning for warning in warnings] == [may_list_groups] * 2
+    assert ["payroll" in warning for warning in warnings] == [may_list_groups] * 3
+    assert ["results can be wrong" in warning for warning in warnings] == [not may_list_groups, False, False]

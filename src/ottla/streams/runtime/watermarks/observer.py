@@ -35,7 +35,6 @@ REBALANCE_SECONDS: Final = 10.0
 """How long to wait for the assignment of a new partition before asking for another rebalance."""
 STALL_SECONDS: Final = 5.0
 """For how long another application must have committed nothing before the status says that tasks wait for it."""
-_BLOCKED: Final = "blocked"
 
 
 class Observer:
@@ -395,10 +394,7 @@ class Observer:
             self._blocked[task_id] = event_times, since if known == event_times else now
             if known == event_times and now - since >= STALL_SECONDS:
                 warning = warning or self._blocked_warning(task_id, holds.blocked_by)
-        if warning is None:
-            self._health.upstream_warnings.pop(_BLOCKED, None)
-        else:
-            self._health.warn_of_upstream(_BLOCKED, warning, self._app.name)
+        self._health.warn_of_hold(warning, self._app.name)
 
     def _blocked_warning(self, task_id: TaskId, store: str | None) -> str | None:
         part, partition = task_id
@@ -409,7 +405,7 @@ class Observer:
             return None  # The results wait for a backlog.
         if probe.holder.stage.group == self._app.name:
             return _hold_warning(f"the task for partition {probe.holder.partition} of {probe.holder.stage.inputs[0]}")
-        return _hold_warning(f"task {probe.holder.partition} of a writer before topic {probe.delayed_inputs[0]}")
+        return _hold_warning(f"task {probe.holder.partition} of {probe.holder.stage.group}")
 
 
 def _hold_warning(holder: str) -> str:
