@@ -4,7 +4,8 @@ Everything is checked before anything is created. All functions raise ``SqlError
 """
 
 import asyncio
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from ottla.client import ErrorCode, KafkaError, NewTopic, TopicMetadata, TopicPartition
@@ -29,6 +30,8 @@ log = get_logger(__name__)
 
 DEFAULT_RETENTION_MS: Final = 7 * 86_400_000
 """Kafka's default. The topic of a windowed table is kept longer if its windows are."""
+DEFAULT_MESSAGE_BYTES_MAX: Final = 1_048_588
+"""Kafka's default for ``max.message.bytes``."""
 LISTING_BACKOFF_SECONDS: Final = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0, 2.0)
 CONTRACT_LOOKUP_SECONDS: Final = 3.0
 
@@ -70,6 +73,7 @@ async def provide_sink(query: Query, options: TopicOptions, cluster: Cluster) ->
         if options.retention_ms is None and (sink.kind == "STREAM" or sink.window is not None):
             retention_ms = _longer(retention_ms, await _own_retention_ms(left.name, cluster))
         config = _topic_config(sink, options.cleanup_policy, retention_ms)
+        config |= await _size_config(sources, cluster)
         partitions, replicas = options.partitions or len(left.partitions), options.replicas or replicas_of(left)
         await _create_topic(NewTopic(sink.topic, partitions, replicas, config), cluster)
     await provide_late_topic(query, cluster)
@@ -280,9 +284,22 @@ def _window_retention_ms(plan: steps.Plan) -> int | None:
 
 
 async def _own_retention_ms(topic: str, cluster: Cluster) -> int | None:
-    """Return the ``retention.ms`` that is set on a topic itself, if any."""
+    return await _own_number(topic, "retention.ms", cluster)
+
+
+async def _size_config(sources: Iterable[Relation], cluster: Cluster) -> dict[str, str]:
+    """Return the setting with which a result accepts the large records that its sources were set up for."""
+    limit = 0
+    for source in sources:
+        with suppress(KafkaError):  # A query does not need the permission to describe configurations.
+            limit = max(limit, await _own_number(source.topic, "max.message.bytes", cluster) or 0)
+    return {"max.message.bytes": str(limit)} if limit > DEFAULT_MESSAGE_BYTES_MAX else {}
+
+
+async def _own_number(topic: str, name: str, cluster: Cluster) -> int | None:
+    """Return the value of a setting if it is set on the topic itself."""
     for entry in await cluster.admin.describe_config(topic):
-        if entry.name == "retention.ms" and entry.value is not None and entry.source_name == "topic":
+        if entry.name == name and entry.value is not None and entry.source_name == "topic":
             return int(entry.value)
     return None
 

@@ -252,6 +252,17 @@ async def test_a_result_has_the_retention_of_its_source(
     assert engine.admin.topics["T"].config.get("retention.ms") == retention_ms
 
 
+@pytest.mark.parametrize(("limit", "inherited"), [("8000000", "8000000"), ("1000", None)])
+async def test_a_result_accepts_records_as_large_as_any_of_its_sources(
+    engine: OfflineEngine, limit: str, inherited: str | None
+) -> None:
+    engine.admin.topics["photos"] = NewTopic("photos", 1, 1, {"max.message.bytes": limit})
+    await engine.run("""
+        CREATE TABLE photos (id INT PRIMARY KEY, photo BYTES) WITH (KAFKA_TOPIC='photos', VALUE_FORMAT='JSON');
+        CREATE STREAM t AS SELECT s.id, photo FROM s JOIN photos ON s.id = photos.id;""")
+    assert engine.admin.topics["T"].config.get("max.message.bytes") == inherited
+
+
 async def test_a_source_is_declared_although_the_registry_refuses_its_schema(engine: OfflineEngine) -> None:
     registry = Mock(**{"latest.side_effect": RegistryClientError("no subject", 404, 40401)})
     registry.register_again.side_effect = RegistryClientError("the registry is read-only", 422, 42205)
