@@ -36,10 +36,9 @@ REST_POLLS = 3
 """A graph is at rest when its offsets have stayed the same over so many polls."""
 REST_SECONDS_MAX = 10
 GROUP_PREFIX = "_confluent-ksql-default_query_"
-RECOMPUTE_ADVICE = "so events can meet the wrong rows. RECOMPUTE"
+RECOMPUTE_ADVICE = "events can meet the wrong rows. RECOMPUTE"
 WARNED = "graphs with a result that CREATE has warned of"
 INEXACT_WARNINGS = (
-    "may have merged its earlier updates",
     "lacks versions of its rows, and the query that has computed it is terminated",
     "computed from sessions or final windows",
     "with a subquery of the same table",

@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from harness.sql_log import CommandLog
-from ottla.sql.health.history import outdated_readers
+from ottla.sql.health.history import EndOffsets, may_have_skipped_versions, outdated_readers
 from ottla.sql.health.timing import (
     BACKDATED_WINDOWS,
     CYCLIC_TABLE,
@@ -100,3 +100,20 @@ def test_a_new_writer_names_the_older_queries_that_need_another_plan(statement: 
         log.run(f"RECOMPUTE {log.catalog.find(name).kind} {name};")
         del log.catalog.queries[log.catalog.definitions[name].query_id or ""]  # Only the new query is left to assess.
         assert outdated_readers(started, log.catalog) == []
+
+
+@pytest.mark.parametrize(
+    ("ends", "warns"),
+    [
+        pytest.param({"S": [0, 0], "R": [0]}, False, id="no-records"),
+        pytest.param({"S": [0, 9], "R": [0]}, False, id="one-partition"),
+        pytest.param({"S": [1, 1], "R": [0]}, True, id="two-partitions"),
+        pytest.param({"S": [1, 0], "R": [1]}, True, id="two-topics"),
+        pytest.param({"S": [0, 9000], "R": [0]}, True, id="backlog"),
+        pytest.param(None, True, id="unknown"),
+    ],
+)
+def test_an_aggregation_has_all_versions_only_of_a_short_sequence(ends: EndOffsets | None, warns: bool) -> None:
+    rows = "SELECT k, v FROM s UNION ALL SELECT k, w AS v FROM r"
+    (query,) = CommandLog(SOURCES).run(f"CREATE TABLE x AS SELECT v, COUNT(*) FROM ({rows}) GROUP BY v;").change.started
+    assert may_have_skipped_versions(query.plan, ends) == warns

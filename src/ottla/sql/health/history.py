@@ -1,7 +1,6 @@
 """Warns when a new query needs history that the topics before it may no longer have."""
 
-from collections.abc import Collection, Sequence
-from math import inf
+from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
 from ottla.client import Admin, KafkaError
@@ -14,10 +13,13 @@ from ottla.sql.plan import steps
 from ottla.sql.plan.commands import Query
 from ottla.sql.properties import OFFSET_RESET
 
+EndOffsets = Mapping[str, Sequence[int]]
+"""For each topic, how many records each partition has ever had."""
+
 MERGED_UPDATES: Final = (
-    "a table of this join comes from an aggregation that may have merged its earlier updates, so old events can meet "
-    "the wrong rows. From now on it keeps every update. For the exact history, compute the table in a subquery of the "
-    "join"
+    "a table of this join comes from an aggregation that may have merged or reordered its earlier updates. From "
+    "now on it keeps every update, but old events can meet the wrong rows. RECOMPUTE {tables} now, or compute it in a "
+    "subquery of the join"
 )
 MISSING_VERSIONS: Final = (
     "a table of this join lacks versions of its rows, because a foreign-key join or a query over delayed rows has "
@@ -47,18 +49,21 @@ async def history_warnings(
     tables = [join.right for query in replaying for join in table_lookups(query.plan) if not join.current]
     topics = {topic for table in tables for topic in lineage.topics_before(table)}
     incomplete = {topic for topic in topics if not catalog.past_results.get(topic, True)}
-    if incomplete and await _count_records(incomplete, admin):
+    if incomplete and _has_records(await _end_offsets(incomplete, admin)):
         warnings.append(TERMINATED_TABLE)
+    merged = []
     for writer in lineage.looked_up_by(*replaying).values():
         if writer in started:  # It is recomputed together with the join, and keeps every update from the beginning.
             continue
         if not writer.plan.merges_updates and not writer.plan.sorts_on_demand:
             continue
-        count = await _count_records(lineage.topics_before(writer.plan.root), admin)
-        if writer.plan.sorts_on_demand and count:
+        ends = await _end_offsets(lineage.topics_before(writer.plan.root), admin)
+        if writer.plan.sorts_on_demand and _has_records(ends):
             lacking.append(writer)
-        elif count > UNCOALESCED_RECORDS:
-            warnings.append(MERGED_UPDATES)
+        elif may_have_skipped_versions(writer.plan, ends):
+            merged.append(writer)
+    if merged:
+        warnings.append(MERGED_UPDATES.format(tables=_tables_to_recompute(merged, lineage, visible_ids)))
     if lacking or any(lacks_versions(query.plan, catalog) for query in started):
         warnings.insert(0, MISSING_VERSIONS.format(tables=_tables_to_recompute(lacking, lineage, visible_ids)))
     return list(dict.fromkeys(warnings))
@@ -70,6 +75,18 @@ def _tables_to_recompute(lacking: Sequence[Query], lineage: Lineage, visible_ids
     if not first or any(query.id not in visible_ids for query in first):
         return "that query's table"
     return ", then ".join(dict.fromkeys(f"TABLE {query.sink.name}" for query in first if query.sink is not None))
+
+
+def may_have_skipped_versions(plan: steps.Plan, ends: EndOffsets | None) -> bool:
+    """Return True if an aggregation that no stream was joined with has not written each row as it was at each time.
+
+    It merges the updates of a backlog, and it takes several partitions in the order of arrival instead of by time.
+    """
+    if ends is None or sum(map(sum, ends.values())) > UNCOALESCED_RECORDS:
+        return True
+    written = {topic: [end for end in offsets if end] for topic, offsets in ends.items()}
+    inputs = {relation.topic for relation in steps.relations_of(plan.root) if written.get(relation.topic)}
+    return len(inputs) > 1 or any(len(partitions) > 1 for partitions in written.values())
 
 
 def lacks_versions(plan: steps.Plan, catalog: Catalog) -> bool:
@@ -102,12 +119,16 @@ def outdated_readers(started: Sequence[Query], catalog: Catalog) -> list[str]:
     return list(dict.fromkeys(names))
 
 
-async def _count_records(topics: set[str], admin: Admin) -> float:
-    """Return how many records topics have ever had; ``inf`` if that is unknown."""
-    count = 0
+async def _end_offsets(topics: set[str], admin: Admin) -> EndOffsets | None:
+    """Return None if they are unknown."""
+    ends = {}
     try:
         for topic in (await admin.find_topics(topics)).values():
-            count += sum(end for _, end in (await admin.offsets(topic)).values())
+            ends[topic.name] = [end for _, end in (await admin.offsets(topic)).values()]
     except (KafkaError, OSError):  # The statement has succeeded anyway.
-        return inf
-    return count
+        return None
+    return ends
+
+
+def _has_records(ends: EndOffsets | None) -> bool:
+    return ends is None or any(map(any, ends.values()))
