@@ -1,6 +1,7 @@
 """A copy in Iceberg follows its source's key and types, and a table that cannot names its remedy."""
 
 from collections.abc import Callable
+from datetime import time
 from typing import Any
 
 import pytest
@@ -10,7 +11,7 @@ import pyarrow as pa
 from pyiceberg.schema import Schema
 from pyiceberg.types import BooleanType, IntegerType, NestedField, StringType
 
-from harness.change_pipeline import Pipeline, rename_key
+from harness.change_pipeline import Pipeline, Time, rename_key
 from harness.iceberg_lake import Lake
 from harness.rebuild_cases import CASES, Store, remove_time_limits, values
 
@@ -68,3 +69,18 @@ def test_snapshots_and_partitions_are_kept_and_a_users_column_is_named(store: St
         lake.catalog.rename_table("lake.t", "lake.old")
         copy.settle()
     assert values(store, "nr", "n") == [(1, "one")]
+
+
+@pytest.mark.parametrize("has_table", [False, True])
+def test_a_value_that_no_new_table_would_hold_is_changed_in_the_source(store: Store, *, has_table: bool) -> None:
+    with Pipeline(store.settings) as copy:
+        if has_table:
+            copy.write(id=1, n=Time(0))
+            copy.settle()
+        copy.write(id=1, n=Time(100 * 3600 * 10**6))
+        copy.run()
+        assert "is not a time within a day: change the value in the source, and copy the table again" in copy.status
+        copy.write(id=1, n=Time(1))
+        copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
+        copy.settle()
+    assert values(store, "id", "n") == [(1, time(microsecond=1))]

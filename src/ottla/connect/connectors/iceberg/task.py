@@ -46,6 +46,7 @@ from ottla.services.errors import describe
 
 BUFFER_BYTES_MAX: Final = 64 * 1024 * 1024
 """For all tables of a task together."""
+_CORRECT_REMEDY: Final = "change the value in the source, and copy the table again with `ottla connect resync`"
 RETRY_SECONDS: Final = 5.0
 REVIEW_SECONDS: Final = 60.0
 """How often a table with incomplete rows is loaded, because another task or its owner may have repaired it."""
@@ -257,7 +258,8 @@ class IcebergSinkTask(SinkTask):
                 raise
             problem = f"{describe_record(record)} cannot be written: {error}"
             if is_rebuildable(change, table_options(self._config, table)):
-                problem += f": {REPLACE_REMEDY}"
+                # A new table would have the same types as one that the sink has created.
+                problem += f": {_CORRECT_REMEDY if self.can_rebuild(table) else REPLACE_REMEDY}"
             self._hold(TableError(table, f"{problem} (errors.tolerance=all would skip the record)"), record)
 
     def _hold(self, error: TableError, record: SinkRecord) -> None:
