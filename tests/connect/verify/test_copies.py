@@ -258,6 +258,8 @@ def test_another_run_keeps_masks_and_tables_and_verify_says_what_it_has_compared
             assert "column.mask.with" in printed
             copy.run("COMMENT ON COLUMN users.id IS NULL")  # The sink no longer takes the table for its own.
             assert re.search("warning: .* was not rebuilt", ottla(verifier, "resync", name, "users"))
+            ottla(verifier, "copy", shop.url, copy.url, "--name", name, "--table", "users", "--table", "hidden")
+            assert texts(copy, "hidden") == texts(shop, "hidden")  # The command has waited for the added table.
 
 
 def test_verify_answers_for_equal_tables_despite_a_bad_table_and_a_failed_sink(

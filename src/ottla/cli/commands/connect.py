@@ -192,9 +192,9 @@ def copy(
         sink_changes=sink_changes,
         replaces=replaces,
     )
-    copies.create(worker, request)
+    table_filter = copies.create(worker, request)
     if not no_wait:
-        copies.follow(worker, request.name, stall_seconds=timeout)
+        copies.follow(worker, request.name, table_filter, stall_seconds=timeout)
 
 
 @command.command()

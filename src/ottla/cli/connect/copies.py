@@ -63,8 +63,8 @@ def parse_urls(urls: Sequence[str]) -> tuple[DatabaseUrl, DatabaseUrl | IcebergU
     return source, target
 
 
-def create(worker: ConnectClient, request: CopyRequest) -> None:
-    """Create or update both connectors, unless a check finds an error. Raises ``Failure``."""
+def create(worker: ConnectClient, request: CopyRequest) -> int:
+    """Create or update both connectors, and return the fingerprint of the source's table filter. Raises ``Failure``."""
     if not _NAME.fullmatch(request.name):
         raise click.UsageError("--name: use letters, digits, '_' and '-'")
     try:
@@ -77,7 +77,7 @@ def create(worker: ConnectClient, request: CopyRequest) -> None:
         configs.updated(planned, existing.get(planned["name"], {}), replaces=request.replaces) | dict(changes)
         for planned, changes in ((source, request.source_changes), (sink, request.sink_changes))
     )
-    tables, occupied = _check(worker, source, sink)
+    tables, occupied, table_filter = _check(worker, source, sink)
     _check_patterns(request.patterns, tables)
     source = configs.topic_naming(tables) | source
     sink = configs.table_naming(request.source, request.target, tables) | sink
@@ -87,19 +87,22 @@ def create(worker: ConnectClient, request: CopyRequest) -> None:
         _warn_of_occupied(tables, occupied)
     for config in (source, sink):
         _put(worker, config, is_new=config["name"] not in existing)
+    return table_filter
 
 
-def follow(worker: ConnectClient, name: str, *, stall_seconds: int) -> None:
+def follow(worker: ConnectClient, name: str, table_filter: int, *, stall_seconds: int) -> None:
     """Wait until the target has the rows that each table had at its snapshot. Raises ``Failure``."""
     names = configs.source_name(name), configs.sink_name(name)
     goals: dict[str, int] = {}
     previous = None
     deadline = next_log = 0.0
     while True:
+        # This comes first: until the source has restarted with its new filter, the rows are of the earlier tables.
+        offsets = worker.call("GET", names[0], "/offsets")["offsets"]
         rows = worker.tables(names[1])
         goals = {row.table: row.end for row in rows if row.phase == "streaming"} | goals
         done = [row for row in rows if row.table in goals and row.end - row.lag >= goals[row.table]]
-        if len(done) == len(rows) and (rows or _has_position(worker, names[0])):
+        if len(done) == len(rows) and _lists_all_tables(rows, offsets, table_filter):
             break
         # The source of a table that is done, or that the sink has stopped, may go on writing.
         work = [(row.phase, row.end - row.lag, goals.get(row.table, row.end)) for row in rows if row not in done]
@@ -148,8 +151,8 @@ def _existing(worker: ConnectClient, *planned: Config) -> dict[str, Config]:
     return existing
 
 
-def _check(worker: ConnectClient, source: Config, sink: Config) -> tuple[list[Table], list[Table]]:
-    """Print the findings of both sides, and return the tables of each."""
+def _check(worker: ConnectClient, source: Config, sink: Config) -> tuple[list[Table], list[Table], int]:
+    """Print the findings of both sides, and return the tables of each and the source's table filter."""
     reports: dict[str, Any] = {"source": worker.check(source), "target": worker.check(sink)}
     for side, report in reports.items():
         if report["findings"]:
@@ -161,7 +164,7 @@ def _check(worker: ConnectClient, source: Config, sink: Config) -> tuple[list[Ta
             "review the SQL above, run it as the database's administrator, and repeat this command.",
         )
     tables, occupied = ([(schema, name) for schema, name in report.get("tables", ())] for report in reports.values())
-    return tables, occupied
+    return tables, occupied, reports["source"]["table_filter"]
 
 
 def _check_patterns(patterns: Sequence[str], tables: Sequence[Table]) -> None:
@@ -208,8 +211,9 @@ def _put(worker: ConnectClient, config: Config, *, is_new: bool) -> None:
     say(f"{'created' if is_new else 'updated'} connector {name}")
 
 
-def _has_position(worker: ConnectClient, source: str) -> bool:
-    """Return True if a source that has no table has started to stream."""
-    offsets = worker.call("GET", source, "/offsets")["offsets"]
-    has_tables = any("table" in entry["partition"] for entry in offsets)
-    return not has_tables and any("table_filter" in entry["offset"] for entry in offsets)
+def _lists_all_tables(rows: Sequence[TableProgress], offsets: Sequence[Any], table_filter: int) -> bool:
+    """Return True if the rows have every table of a filter. There may be none, once the source streams."""
+    stored = {entry["offset"]["table_filter"] for entry in offsets if "table_filter" in entry["offset"]}
+    if rows:
+        return stored <= {table_filter}
+    return table_filter in stored and not any("table" in entry["partition"] for entry in offsets)

@@ -87,6 +87,8 @@ class PreflightReport(Struct, frozen=True, kw_only=True):
     findings: list[Finding] = []
     tables: list[tuple[str, str]] = []
     """The schemas and names of the tables that a change-capture source would read, or that a JDBC sink finds."""
+    table_filter: int | None = None
+    """What the offset of a change-capture source has in this field once it has queued those tables."""
 
 
 class FenceRequest(Struct, frozen=True, tag=True):

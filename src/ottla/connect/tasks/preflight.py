@@ -29,6 +29,13 @@ class _HasTables(Protocol):
     def tables(self, config: Values, context: SourceTaskContext) -> list[tuple[str, str]]: ...
 
 
+@runtime_checkable
+class _HasTableFilter(Protocol):
+    """A change-capture source."""
+
+    def table_filter(self, config: Values) -> int: ...
+
+
 async def run_preflight(context: JobContext) -> None:
     """Send one ``PreflightReport`` to the owner."""
     given = context.specification(PreflightSpecification)
@@ -51,7 +58,8 @@ async def run_preflight(context: JobContext) -> None:
     finally:
         thread.end()
     printable = [_printable(finding, config) for finding in findings]
-    await context.emit(PreflightReport(checked=checked, findings=printable, tables=tables))
+    selection = config.connector.table_filter(config.values) if isinstance(config.connector, _HasTableFilter) else None
+    await context.emit(PreflightReport(checked=checked, findings=printable, tables=tables, table_filter=selection))
     if thread.hangs:
         context.report_hang("a connector's preflight check has not returned")
 

@@ -15,6 +15,7 @@ from ottla.connect.api import (
     Values,
 )
 from ottla.connect.connectors.databases.address import Address as DatabaseAddress
+from ottla.connect.connectors.debezium.filters import TableFilter
 from ottla.connect.connectors.debezium.options import is_keyed_change
 from ottla.connect.connectors.debezium.settings import DATABASE_HOSTNAME, DATABASE_PORT, check_common
 from ottla.connect.connectors.own_credentials import own_credential_error
@@ -88,6 +89,10 @@ class PostgresConnector(SourceConnector):
         from ottla.connect.connectors.postgres.replication import preflight  # noqa: PLC0415 - it imports the driver
 
         return preflight.preflight(config, context)
+
+    def table_filter(self, config: Values) -> int:
+        """Return the fingerprint of the filters, as the offsets have it."""
+        return TableFilter.parse(config, SCHEMA_LISTS).fingerprint
 
     def tables(self, config: Values, context: SourceContext) -> list[tuple[str, str]]:
         """Return the tables that the filters select."""
