@@ -96,3 +96,13 @@ def test_the_truncate_of_a_table_with_a_key_is_applied_or_reported(sqlite: Db, t
         sink.put([events.event("c", "a", 1, key={"n": 1}, key_schema=KEY), events.event("t")])
         assert ("a truncate in t was skipped" in str(sink.waiting)) != truncates
     assert len(sqlite.rows()) == (0 if truncates else 1)
+
+
+@pytest.mark.parametrize("begins_late", [False, True])
+def test_a_snapshot_does_not_empty_a_users_table(sqlite: Db, begins_late: bool) -> None:
+    sqlite.run("CREATE TABLE t (note TEXT, n INTEGER)", "INSERT INTO t VALUES ('mine', 0)")
+    events = Events()
+    puts = [[events.event("c", "a", 1)] if begins_late else [], events.snapshot(("a", 1))]
+    with sqlite.sink(COPY, DEBEZIUM_SINK) as sink, pytest.raises(TableError, match="the sink has not written"):
+        list(map(sink.put, puts))
+    assert sqlite.rows() == [("mine", 0)]

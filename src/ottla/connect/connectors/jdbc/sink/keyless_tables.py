@@ -137,9 +137,10 @@ class KeylessTables:
             records = [record for record in records if record.offset >= stored.offset]
         if not records:
             return
+        # Any stored position lets the next snapshot empty the table.
+        if table is not None and stored is None and not is_own(table) and _has_rows(database, table):
+            raise TableError(name, "it has no key, and rows that the sink has not written: empty or rename it")
         if truncates := [index for index, record in enumerate(records) if record.value["op"] == "t"]:
-            if table is not None and stored is None and not is_own(table) and _has_rows(database, table):
-                raise TableError(name, "it has no key, and rows that the sink has not written: empty or rename it")
             self._empty(database, name, table, start)
             stored = start
             records = records[truncates[-1] + 1 :]
