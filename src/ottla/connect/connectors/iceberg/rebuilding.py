@@ -132,7 +132,7 @@ class TableTarget:
         return f"replacing it would drop {', '.join(lost)}: remove that, {_RENAME}" if lost else None
 
     def old_keys(self) -> Generator[Iterable[str], None, None]:
-        table = self._old = self._find()
+        table = self._find()
         if table is None:
             return
         names = msgspec.json.decode(table.properties.get(ownership.KEY_FIELDS, "[]"), type=list[str])

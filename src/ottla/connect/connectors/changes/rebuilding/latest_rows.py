@@ -19,13 +19,14 @@ from ottla.connect.connectors.changes.unchanged import Placeholders
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF;
 PRAGMA recursive_triggers = ON;
-CREATE TABLE latest (identity BLOB NOT NULL UNIQUE, version INTEGER, timestamp INTEGER, record BLOB);
+CREATE TABLE latest (identity BLOB NOT NULL UNIQUE, version INTEGER, timestamp INTEGER, topic INTEGER, record BLOB);
 CREATE TABLE counts (version INTEGER PRIMARY KEY, count INTEGER);
 CREATE TRIGGER added AFTER INSERT ON latest BEGIN UPDATE counts SET count = count + 1 WHERE version = new.version; END;
 CREATE TRIGGER removed AFTER DELETE ON latest BEGIN
     UPDATE counts SET count = count - 1 WHERE version = old.version;
 END;
 CREATE TABLE unknown (identity BLOB PRIMARY KEY) WITHOUT ROWID;
+CREATE TABLE known (identity BLOB PRIMARY KEY) WITHOUT ROWID;
 BEGIN;
 """
 """With recursive triggers, a row that is replaced counts as removed."""
@@ -54,7 +55,7 @@ class _Form(NamedTuple):
 
 
 class LatestRows:
-    """Also keeps the keys of the old table's rows, until a record accounts for them."""
+    """Also keeps the keys that records have in the old table, and those of its rows that no record accounts for."""
 
     def __init__(self, placeholders: Placeholders) -> None:
         self.samples: dict[Version, Latest] = {}
@@ -67,43 +68,51 @@ class LatestRows:
         self._versions: list[Version] = []
         self._numbers: dict[Version, int] = {}
         self._key_numbers: dict[object, int] = {}
+        self._topic_numbers: dict[str, int] = {}
         self._newest: dict[Version, tuple[int, int]] = {}
         self._sequence = count()
 
     def close(self) -> None:
         self._connection.close()
 
-    def add_unknown(self, identities: Iterable[str]) -> None:
-        insert = "INSERT OR IGNORE INTO unknown VALUES (?)"
+    def forget_old_keys(self) -> None:
+        self._connection.execute("DELETE FROM unknown")
+        self.unknown_count = 0
+
+    def add_old_keys(self, identities: Iterable[str]) -> None:
+        insert = "INSERT OR IGNORE INTO unknown SELECT ?1 WHERE NOT EXISTS (SELECT 1 FROM known WHERE identity = ?1)"
         self.unknown_count += self._connection.executemany(insert, zip(map(_encoded, identities))).rowcount
 
-    def remove_unknown(self, identities: Iterable[str]) -> None:
+    def add_known_keys(self, identities: Iterable[str]) -> None:
+        keys = list(zip(map(_encoded, identities)))
+        self._connection.executemany("INSERT OR IGNORE INTO known VALUES (?)", keys)
         if self.unknown_count:
             delete = "DELETE FROM unknown WHERE identity = ?"
-            self.unknown_count -= self._connection.executemany(delete, zip(map(_encoded, identities))).rowcount
+            self.unknown_count -= self._connection.executemany(delete, keys).rowcount
 
     def add(self, change: Change) -> None:
-        """Replace what the key of a change has, or with a truncate what all keys have."""
+        """Replace what the key of a change has, or with a truncate what all keys of its topic have."""
+        record = change.record
+        topic = record.topic_partition.topic
+        topic_number = self._topic_numbers.setdefault(topic, len(self._topic_numbers))
         if change.action == "truncate":
-            self._connection.execute("DELETE FROM latest")
-            self._connection.execute("DELETE FROM unknown")
-            self.unknown_count = 0
+            # The rows of other topics and of other programs may have been written after it.
+            self._connection.execute("DELETE FROM latest WHERE topic = ?", (topic_number,))
             return
         form = self._form(change.layout, change.action == "delete")
-        record = change.record
         values = change.values
         version = form.version
         identity = _encoded(repr([form.key_number, *(values[position] for position in form.key_positions)]))
         if unavailable := [position for position, forms in form.placeholders if values[position] in forms]:
             version, values = self._completed(identity, version, values, unavailable)
-        entry = (values, record.topic_partition.topic, record.partition, record.offset)
+        entry = (values, topic, record.partition, record.offset)
         timestamp = record.timestamp_ms or 0
         if version not in self._numbers:
             self._register(Latest(version, *entry))
         if timestamp >= self._newest[version][0]:
             self._newest[version] = (timestamp, next(self._sequence))
-        row = (identity, self._numbers[version], timestamp, pickle.dumps(entry))
-        self._connection.execute("INSERT OR REPLACE INTO latest VALUES (?, ?, ?, ?)", row)
+        row = (identity, self._numbers[version], timestamp, topic_number, pickle.dumps(entry))
+        self._connection.execute("INSERT OR REPLACE INTO latest VALUES (?, ?, ?, ?, ?)", row)
 
     def usages(self) -> list[Usage]:
         counts = dict(self._connection.execute("SELECT version, count FROM counts"))

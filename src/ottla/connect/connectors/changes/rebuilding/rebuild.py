@@ -18,7 +18,7 @@ from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.changes.unchanged import Placeholders
 
 _LOAD_SHARE: Final = 0.2
-"""Loads that fail take at most this share of the time."""
+"""Loads that fail, and reading the old table's keys again, each take at most this share of the time."""
 
 Steps = Generator[bool, None, None]
 """Yields True if it has to wait for something, and False if it only gives others a turn."""
@@ -84,6 +84,9 @@ class Rebuild:
         self._extents: dict[str, TopicExtent] = {}
         self._positions: dict[str, dict[int, int]] = {}
         self._read_count = 0
+        self._has_old_keys = False
+        """The table whose keys were read at the start still exists."""
+        self._next_key_check = 0.0
         self._snapshot_time = time.monotonic()
         self._deadline = 0.0
         self._steps = self._run()
@@ -111,24 +114,27 @@ class Rebuild:
 
     def _run(self) -> Steps:
         yield from self._wait_until_replaceable()
+        self._report("starting")
+        self._has_old_keys = not self.is_forced and self._target.exists()
         yield from self._read_old_keys()
         while True:
             for topic in self._topics:
                 yield from self._read(topic)
+            exists = self._target.exists()
+            self._has_old_keys &= exists
             plan = plan_for(self._rows.usages())
             if not plan.sources:
                 return
             found = obstacle(
                 plan,
                 unknown_rows=self._rows.unknown_count,
-                is_forced=self.is_forced or not self._target.exists(),
+                is_forced=self.is_forced or not exists,
                 seconds_without_snapshot=time.monotonic() - self._snapshot_time,
             )
             if found is not None:
                 yield from self._wait(found.reason, is_blocked=found.is_lasting)
-            elif (yield from self._try_load(plan)):
-                break
-        yield from self._swap()
+            elif (yield from self._try_load(plan)) and (yield from self._try_swap()):
+                return
 
     def _wait(self, reason: str, seconds: float = 0.0, *, is_blocked: bool = True) -> Steps:
         self.status = reason
@@ -147,13 +153,17 @@ class Rebuild:
             yield from self._wait(reason, self._given.backoff_seconds)
 
     def _read_old_keys(self) -> Steps:
-        if self.is_forced:
+        if not self._has_old_keys:
             return
+        start = time.monotonic()
+        self._rows.forget_old_keys()
         with closing(self._target.old_keys()) as batches:
             for keys in batches:
-                self._rows.add_unknown(keys)
-                self._report(f"read {self._rows.unknown_count} keys of the table")
+                self._rows.add_old_keys(keys)
+                if not self.is_blocked:
+                    self._report("reading the keys of the table")
                 yield False
+        self._next_key_check = start + (time.monotonic() - start) / _LOAD_SHARE
 
     def _read(self, topic: str) -> Steps:
         """Read a topic up to its present end."""
@@ -182,8 +192,8 @@ class Rebuild:
             self.shared_topics.add(topic)
         for change in changes:
             self._rows.add(change)
-        if self._rows.unknown_count:
-            self._rows.remove_unknown(self._target.old_keys_of(changes))
+        if self._has_old_keys:
+            self._rows.add_known_keys(self._target.old_keys_of(changes))
         if changes and _is_from_snapshot(changes[-1].record):
             self._snapshot_time = time.monotonic()
         self._read_count += len(records)
@@ -224,15 +234,20 @@ class Rebuild:
             changes.append(Change(record, self._table, "delete" if version.is_delete else "upsert", source.layout, row))
         return changes
 
-    def _swap(self) -> Steps:
+    def _try_swap(self) -> Generator[bool, None, bool]:
+        """Return False if the old table has got rows meanwhile that the new one lacks."""
         while True:
             yield from self._wait_until_replaceable()
+            if self._has_old_keys and time.monotonic() >= self._next_key_check:
+                yield from self._read_old_keys()
+                if self._rows.unknown_count:
+                    return False
             try:
                 self._target.swap(self.ends)
             except TableError as error:
                 yield from self._wait(error.reason, self._given.backoff_seconds)
             else:
-                return
+                return True
 
 
 def _is_from_snapshot(record: SinkRecord) -> bool:
