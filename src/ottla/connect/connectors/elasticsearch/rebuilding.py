@@ -13,6 +13,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import SinkContext, TopicPartition
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, TableError, describe_record
+from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.rebuild import Steps
 from ottla.connect.connectors.changes.rebuilding.records import general_type, key_of, row_of, struct_for
 from ottla.connect.connectors.changes.rows import Change
@@ -124,9 +125,9 @@ class IndexTarget:
                 self._drop_leftovers()
 
     def _stop_writers(self) -> None:
-        """Keep the other tasks from writing to the old index."""
-        reason = self._reason
-        if not self.exists():
+        """Keep the other tasks from writing to the old index, unless it is only going to be checked."""
+        reason = "" if self._reason == absence.REASON else self._reason
+        if reason and not self.exists():
             # Only one task can replace an index that exists.
             state = CopyState(key={}, types={}, rebuild_reason=reason)
             self._cluster.create_index(self._name, {"mappings": meta_with(state, {})})
@@ -134,7 +135,7 @@ class IndexTarget:
             found = state_in(definition["mappings"])
             if found is not None and self._generation is None:
                 self._generation = found.generation
-            if found is not None and not found.rebuild_reason and found.generation in ("", self._generation):
+            if reason and found and not found.rebuild_reason and found.generation in ("", self._generation):
                 self._cluster.put_mapping(
                     index, meta_with(replace(found, rebuild_reason=reason), definition["mappings"])
                 )

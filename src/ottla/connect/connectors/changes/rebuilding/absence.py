@@ -2,7 +2,7 @@
 
 Offsets do not show that: transactions and replaced rows leave gaps too. But a tombstone stays for delete.retention.ms
 after a later record has closed its segment, so the task then resumes at a record that is at least so old. A rebuild
-finds out whether the copy has rows that the topic does not.
+finds out whether the copy has rows that the topic does not, and leaves it in place.
 """
 
 import time

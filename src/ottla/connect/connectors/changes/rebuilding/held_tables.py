@@ -164,7 +164,8 @@ class HeldTables:
         self._gaps.forget_missed_plain_records(records)
         for record in self._absence.overdue(records):
             for table in filter(self._sink.can_rebuild, self.routes.tables_of(record.topic_partition.topic)):
-                self.hold(RebuildNeededError(table, absence.REASON), record)
+                if table not in self._held or not self._held[table].is_forced:
+                    self.hold(RebuildNeededError(table, absence.REASON), record)
 
     def assigned(self, partitions: Mapping[TopicPartition, int]) -> None:
         """Take on partitions with their committed offsets, also those whose topic was created again."""
@@ -200,7 +201,7 @@ class HeldTables:
             _stop(hold)
 
     def _advance(self, table: str, hold: _Hold, deadline: float) -> bool:
-        """Work on a rebuild, and return True once the table is replaced."""
+        """Work on a rebuild, and return True once it is complete."""
         try:
             rebuild, target = hold.running or self._start(table, hold)
             if not (target.is_superseded() or rebuild.advance(deadline)):
@@ -211,6 +212,8 @@ class HeldTables:
             hold.retry_time = time.monotonic() + self._given.backoff_seconds
             return False
         _stop(hold)
+        if rebuild.is_check:
+            return True
         for partition, offsets in list(self._gaps.missed.items()):
             if partition.topic in hold.topics:
                 self._gaps.note_rebuilt(partition, offsets.stop)
@@ -223,9 +226,10 @@ class HeldTables:
             self.routes.sample(topic)
         hold.topics.update(self.routes.topics_of(table))
         topics = [topic for topic in sorted(hold.topics) if self._context.input.extent(topic) is not None]
-        target = self._sink.open_target(table, hold.error.reason)
+        reason = hold.error.reason
+        target = self._sink.open_target(table, reason)
         hold.failure = None
-        hold.running = (Rebuild(table, topics, target, self._given, is_forced=hold.is_forced), target)
+        hold.running = (Rebuild(table, topics, target, self._given, reason=reason, is_forced=hold.is_forced), target)
         return hold.running
 
     def _catch_up(self, table: str, ends: Mapping[TopicPartition, int], deadline: float) -> None:

@@ -16,6 +16,7 @@ from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
 from ottla.connect.connectors.changes.families import differ, family_of
 from ottla.connect.connectors.changes.rows import Layout
 
+_REMEDY: Final = f"{SNAPSHOT_REMEDY}, and if this message remains, rename or drop the copy"
 SNAPSHOT_SECONDS: Final = 10.0
 """How long outdated rows wait for the next row of a snapshot."""
 
@@ -103,12 +104,13 @@ def obstacle(plan: Plan, *, unknown_rows: int, is_forced: bool, seconds_without_
         return Obstacle(f"the topic lacks an unchanged value of {_rows(incomplete)}: {SNAPSHOT_REMEDY}")
     if is_forced:
         return None
-    remedy = f"{SNAPSHOT_REMEDY}, and if this message remains, rename or drop the copy"
     if without_key := plan.count("without key"):
-        return Obstacle(f"the topic has {_rows(without_key)} without the new key's columns: {remedy}")
-    if unknown_rows:
-        return Obstacle(f"it would lose {_rows(unknown_rows)} that the topic does not have: {remedy}")
-    return None
+        return Obstacle(f"the topic has {_rows(without_key)} without the new key's columns: {_REMEDY}")
+    return lost_rows(unknown_rows) if unknown_rows else None
+
+
+def lost_rows(count: int) -> Obstacle:
+    return Obstacle(f"it would lose {_rows(count)} that the topic does not have: {_REMEDY}")
 
 
 def _source(usage: Usage, newest: Version, families: dict[str, str], unreliable: set[str]) -> Source:

@@ -11,8 +11,9 @@ from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
 from ottla.connect.api.output import TopicExtent
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.events import read_event
+from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.latest_rows import Latest, LatestRows
-from ottla.connect.connectors.changes.rebuilding.plan import Plan, obstacle, plan_for
+from ottla.connect.connectors.changes.rebuilding.plan import Plan, lost_rows, obstacle, plan_for
 from ottla.connect.connectors.changes.rebuilding.routes import ReadChanges
 from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.changes.unchanged import Placeholders
@@ -65,14 +66,18 @@ class Input(Struct, frozen=True, kw_only=True):
 class Rebuild:
     """Nothing of it is durable before the swap. After an exception, start another one.
 
-    It ``is_forced`` if the user has given up the rows that the topics do not have.
+    It ``is_forced`` if the user has given up the rows that the topics do not have. Otherwise the ``reason`` may be
+    only a suspicion (``absence``). Then it replaces nothing, and is complete once the topics account for all rows.
     """
 
-    def __init__(self, table: str, topics: Sequence[str], target: Target, given: Input, *, is_forced: bool) -> None:
+    def __init__(
+        self, table: str, topics: Sequence[str], target: Target, given: Input, *, reason: str, is_forced: bool
+    ) -> None:
         self.status = "starting"
         self.is_blocked = False
         """It may need an operator."""
         self.is_forced = is_forced
+        self.is_check = reason == absence.REASON and not is_forced
         self.shared_topics: set[str] = set()
         """Those that also have records that are not in the new table."""
         self._table = table
@@ -89,7 +94,7 @@ class Rebuild:
         self._next_key_check = 0.0
         self._snapshot_time = time.monotonic()
         self._deadline = 0.0
-        self._steps = self._run()
+        self._steps = self._check() if self.is_check else self._run()
 
     @property
     def ends(self) -> dict[TopicPartition, int]:
@@ -135,6 +140,15 @@ class Rebuild:
                 yield from self._wait(found.reason, is_blocked=found.is_lasting)
             elif (yield from self._try_load(plan)) and (yield from self._try_swap()):
                 return
+
+    def _check(self) -> Steps:
+        self._has_old_keys = self._target.exists()
+        yield from self._read_old_keys()
+        while self._rows.unknown_count and self._target.exists():
+            for topic in self._topics:
+                yield from self._read(topic)
+            if self._rows.unknown_count:
+                yield from self._wait(lost_rows(self._rows.unknown_count).reason)
 
     def _wait(self, reason: str, seconds: float = 0.0, *, is_blocked: bool = True) -> Steps:
         self.status = reason
@@ -190,7 +204,7 @@ class Rebuild:
         changes = [change for change in valid if change.table == self._table]
         if invalid_count or len(changes) < len(valid):
             self.shared_topics.add(topic)
-        for change in changes:
+        for change in () if self.is_check else changes:
             self._rows.add(change)
         if self._has_old_keys:
             self._rows.add_known_keys(self._target.old_keys_of(changes))

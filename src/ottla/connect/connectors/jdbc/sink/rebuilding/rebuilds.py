@@ -161,7 +161,9 @@ class Rebuilds:
         if table not in self._running:
             target = TableTarget(table, database, self._surroundings)
             topics = self._topics(request)
-            self._running[table] = Rebuild(table, topics, target, self._input, is_forced=request.is_forced)
+            self._running[table] = Rebuild(
+                table, topics, target, self._input, reason=request.reason, is_forced=request.is_forced
+            )
         rebuild = self._running[table]
         with about_table(database, table):
             if not rebuild.advance(deadline):
@@ -169,11 +171,13 @@ class Rebuilds:
         results = [
             Applied(table=table, topic=topic, number=number, end=end, is_complete=topic not in rebuild.shared_topics)
             for (topic, number), end in rebuild.ends.items()
+            if not rebuild.is_check
         ]
         self._stop([table])
         requests = [entry for entry in self._entries if isinstance(entry, Request) and entry.table == table]
         self._requests(database).complete(requests, results)
-        log.info("rebuilt a table", table=table, reason=request.reason)
+        if not rebuild.is_check:
+            log.info("rebuilt a table", table=table, reason=request.reason)
 
     def _topics(self, request: Request) -> Sequence[str]:
         topics = sorted({*request.topics, *self._routes.topics_of(request.table)})
