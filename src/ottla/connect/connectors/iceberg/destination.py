@@ -25,7 +25,7 @@ from ottla.connect.connectors.changes.unchanged import UNCHANGED
 from ottla.connect.connectors.iceberg import ownership, schemas
 from ottla.connect.connectors.iceberg.retyping import check_retypable, retype
 from ottla.connect.connectors.iceberg.routing import Change, Operation, UnfitRecordError
-from ottla.connect.connectors.iceberg.rows import MissingColumnError, row_converter
+from ottla.connect.connectors.iceberg.rows import MissingColumnError, keeping_text, row_converter
 from ottla.connect.connectors.iceberg.settings import EVOLVE, TableOptions
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.debezium import CDC_STRUCT
@@ -248,13 +248,14 @@ class Destination:
                 self._evolve(value, source, before_evolving)
         while True:
             try:
-                return self._convert(value, source, key_only=False)
+                return self._convert(value, source, key_only=False, is_captured=is_captured)
             except MissingColumnError as error:
                 if not self._evolve(value, None, before_evolving):
                     raise UnfitRecordError(f"no column can be added for the field {error}") from None
 
-    def _convert(self, value: Row, source: DataType | None, *, key_only: bool) -> Row:
-        convert = self._converters.get((source, key_only)) or self._compile(source, key_only=key_only)
+    def _convert(self, value: Row, source: DataType | None, *, key_only: bool, is_captured: bool = False) -> Row:
+        convert = self._converters.get((source, key_only))
+        convert = convert or self._compile(source, key_only=key_only, is_captured=is_captured)
         try:
             row: Row = convert(value)
             for key in self.keys:
@@ -291,10 +292,12 @@ class Destination:
             if schemas.date_count(wanted) < schemas.date_count(self.table.schema().find_type(name)):
                 raise UnfitRecordError(f"column {name} needs the type {wanted}{self._remedy(source)}")
 
-    def _compile(self, source: DataType | None, *, key_only: bool) -> Convert:
+    def _compile(self, source: DataType | None, *, key_only: bool, is_captured: bool) -> Convert:
         if len(self._converters) >= _CONVERTERS_MAX:
             self._converters.clear()
         convert = row_converter(self._columns(self.table), source, StructType(*self.keys) if key_only else None)
+        if is_captured and source is not None:
+            convert = keeping_text(self._columns(self.table), source, convert)
         self._converters[source, key_only] = convert
         return convert
 

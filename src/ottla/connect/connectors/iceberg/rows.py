@@ -4,6 +4,7 @@ Text is parsed and anything can become text, as in Java, but a number is never c
 """
 
 import math
+import re
 from collections.abc import Callable
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
@@ -27,6 +28,9 @@ from ottla.formats.values.decimals import abbreviated, decimal_text, to_unscaled
 
 _AS_JSON: Final = arrow_writer(DataType("any"))
 _INT64_DIGITS: Final = 19
+_NUMERIC: Final = (types.IntegerType, types.LongType, types.FloatType, types.DoubleType, types.DecimalType)
+_DECORATED_NUMBER: Final = re.compile(r"^(?:\+|-?0[0-9])|[\s_]")
+"""What parsing a number accepts and discards."""
 
 
 class MissingColumnError(Exception):
@@ -40,6 +44,25 @@ def row_converter(columns: Columns, source: DataType | None, struct: StructType 
     """
     whole = struct is None
     return _struct(columns, source, columns.schema.as_struct() if struct is None else struct, whole=whole)
+
+
+def keeping_text(columns: Columns, source: DataType, convert: Convert) -> Convert:
+    """Return a row converter that also rejects a text such as '01234' for a numeric column."""
+    by_name = columns.by_name(columns.schema.as_struct())
+    texts = {
+        field.name: by_name.get(columns.options.fold(field.name))
+        for field in source.fields
+        if field.type.kind == "string"
+    }
+    names = [name for name, column in texts.items() if column is not None and isinstance(column.field_type, _NUMERIC)]
+
+    def checked(value: Any) -> Any:
+        for name in names:
+            if isinstance(text := value.get(name), str) and _DECORATED_NUMBER.search(text):
+                raise ValueError(f"column {name}: a number would not keep the text as it is")
+        return convert(value)
+
+    return checked if names else convert
 
 
 def column_converter(columns: Columns, column: NestedField) -> Convert:
