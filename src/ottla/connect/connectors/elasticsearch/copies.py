@@ -41,6 +41,10 @@ class Copies:
         self._indexes = indexes
         self._held = held
         self._known: dict[str, _Known] = {}
+        self._first_keys: dict[tuple[str, str], dict[str, str]] = {}
+        """By topic, for the indexes that the sink has not created."""
+        self.changed_keys: dict[str, str] = {}
+        """For the status: those of these indexes whose records have another key now."""
 
     def admits(self, action: Action) -> bool:
         """Return True if an action is to be written now."""
@@ -54,7 +58,9 @@ class Copies:
         if known is None or time.monotonic() >= known.check_time:
             known = self._load(action)
         if known.state is None:
+            self._watch_key(action, known)
             return True
+        self.changed_keys.pop(index, None)
         if record.offset < known.ends.get(record.topic_partition, 0):
             return False
         reason = known.state.rebuild_reason or self._rebuild_reason(action, known, known.state)
@@ -90,6 +96,26 @@ class Copies:
         for name in list(self._known) if index is None else [index]:
             self._known.pop(name, None)
             self._indexes.forget(name)
+
+    def _watch_key(self, action: Action, known: _Known) -> None:
+        """An ID has only the key's values, so the delete of an old key can remove the document of a new one."""
+        index = action.index
+        record = action.record
+        if (record.key_schema, None) in known.fitting:
+            return
+        key = key_of(record.key_schema)
+        place = (index, record.topic_partition.topic)
+        if place not in self._first_keys:
+            first = self._held.first_change(index, record)
+            fields = () if first is None else first.layout.fields[: first.layout.key_size]
+            self._first_keys[place] = key_of(DataType("struct", fields=fields)) or key
+        if key != self._first_keys[place]:
+            self.changed_keys[index] = (
+                f"the key of the records for {index} has changed from {describe_key(self._first_keys[place])} to "
+                f"{describe_key(key)}, so it may lack documents: delete the index, and the sink builds a new one"
+            )
+        if len(known.fitting) < _SCHEMAS_MAX:
+            known.fitting.add((record.key_schema, None))
 
     def _load(self, action: Action) -> _Known:
         index = action.index

@@ -131,6 +131,7 @@ class BulkTask(ResumableTask[Action]):
         self._incomplete.check()
         notices = self._incomplete.notices
         lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.unapplied.values()]
+        lines += self._copies.changed_keys.values()
         status = "; ".join(self._held.lines + lines + self._keyless.lines)
         self.context.waiting(status or None, kind="stalled" if self._held.is_stalled else "warning")
         return self._keyless.committable(notices.committable(self._held.committable(offsets)))

@@ -17,6 +17,7 @@ from ottla.connect.connectors.changes.holds import Holds
 from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input, Rebuild, Target
 from ottla.connect.connectors.changes.rebuilding.routes import Routes, has_earlier_records
+from ottla.connect.connectors.changes.rows import Change
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
 
@@ -155,6 +156,10 @@ class HeldTables:
             return False
         # A topic that is spread over tables, such as one for each day, has earlier records for each new one.
         return self._is_catching_up or set(self.routes.tables_of(topic)) <= {table}
+
+    def first_change(self, table: str, record: SinkRecord) -> Change | None:
+        """Return the oldest write that a record's topic has for a table, if that can be read now."""
+        return None if self._is_catching_up else self.routes.first_change(record.topic_partition.topic, table)
 
     def missed(self, partition: TopicPartition, offsets: range) -> None:
         self._gaps.note_missed(partition, offsets)
