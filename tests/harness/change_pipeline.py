@@ -104,6 +104,15 @@ class Pipeline:
         """Write only the tombstone, which is what compaction leaves of a delete."""
         self._append(table, key, None)
 
+    def truncate(self, table: str = "t") -> None:
+        origin = {"db": "shop", "table": table}
+        fields = [{"field": "source", **_struct(origin, "Source")}, {"field": "op", "type": "string"}]
+        value = {"schema": {"type": "struct", "name": "Envelope", "fields": fields}}
+        value["payload"] = {"source": origin, "op": "t"}
+        self.topics.append(
+            ProducerRecord(f"shop.{table}", json.dumps(value).encode(), timestamp_ms=next(self._timestamps))
+        )
+
     def remove_by_compaction(self, **key: Any) -> None:
         """Remove all records of a key from `shop.t`, as compaction does with a tombstone in the end."""
         self.topics.removed.add(_key("t", key))
@@ -152,6 +161,15 @@ def miss_a_tombstone(copy: Pipeline) -> None:
     copy.tasks[0].restart()
     copy.run()
     assert "may have missed a delete: it would lose 1 row that the topic does not have" in copy.status, copy.status
+
+
+def resume_late(copy: Pipeline) -> None:
+    """Have the sink resume at the row 2 when it may have missed a tombstone, but has not."""
+    copy.write(id=2)
+    copy.remove_by_compaction(id=0)
+    for task in copy.tasks:
+        task.restart()
+    copy.settle()
 
 
 def rename_key(copy: Pipeline, keys: Sequence[int]) -> None:

@@ -107,6 +107,19 @@ def foreign_rows_are_removed_only_on_request(store: Store) -> None:
     assert values(store, "nr", "n") == [(1, 1)]
 
 
+def a_row_that_is_added_during_a_rebuild_is_not_lost(store: Store) -> None:
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        copy.write(id=2, n="two")
+        copy.run()
+        store.add_row("t", 9)
+        copy.write(id=1, n="one")
+        copy.run()
+        assert "it would lose 1 row that the topic does not have" in copy.status
+    assert values(store, "id") == [(1,), (9,)]
+
+
 def a_users_table_waits_alone_and_is_built_anew_once_dropped(store: Store) -> None:
     store.create("t")
     with Pipeline(store.settings) as copy:
@@ -170,6 +183,7 @@ CASES: list[Callable[[Store], None]] = [
     rows_get_the_new_key_from_their_values_without_a_backfill,
     a_key_from_values_can_change_again,
     foreign_rows_are_removed_only_on_request,
+    a_row_that_is_added_during_a_rebuild_is_not_lost,
     a_users_table_waits_alone_and_is_built_anew_once_dropped,
     missed_changes_are_named_until_the_table_is_rebuilt,
     a_tombstone_without_its_delete_event_deletes_after_a_restart,

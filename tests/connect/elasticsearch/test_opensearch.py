@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from harness import rebuild_cases
-from harness.change_pipeline import Pipeline, rename_key
+from harness.change_pipeline import Pipeline, rename_key, resume_late
 from harness.opensearch import OpenSearch, opensearch_server, prefix
 from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
 from ottla.connect.connectors.elasticsearch import copies, incomplete, task
@@ -49,13 +49,15 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
         rebuild_cases.several_tasks_follow_a_new_key_and_new_types,
         rebuild_cases.a_users_table_waits_alone_and_is_built_anew_once_dropped,
         aliases_settings_and_mappings_are_carried_over,
+        a_new_key_in_a_users_index_is_named,
     ]
     run_rebuild_cases(server, monkeypatch, cases)
 
 
 @pytest.mark.soak
 def test_the_promises_of_every_copy(server: OpenSearch, monkeypatch: pytest.MonkeyPatch) -> None:
-    run_rebuild_cases(server, monkeypatch, rebuild_cases.CASES)
+    cases = [*rebuild_cases.CASES, a_sink_that_was_away_and_has_missed_nothing_keeps_its_index]
+    run_rebuild_cases(server, monkeypatch, cases)
 
 
 def run_rebuild_cases(
@@ -259,6 +261,29 @@ def aliases_settings_and_mappings_are_carried_over(store: Indexes) -> None:
     assert index["settings"]["index"]["refresh_interval"] == "7s"
     assert index["mappings"]["properties"]["place"] == {"type": "geo_point"}
     assert len(store.server.documents("shop.t*")) == 2
+
+
+def a_new_key_in_a_users_index_is_named(store: Indexes) -> None:
+    store.server.call("PUT", "/shop.t", {})
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        copy.tasks[0].restart()
+        rename_key(copy, [1])
+        copy.run()
+        assert "has changed from (id number) to (nr number), so it may lack documents: delete the index" in copy.status
+        store.drop("t")
+        copy.write("nr", nr=2, n=2)
+        copy.settle()
+    assert rebuild_cases.values(store, "nr", "n") == [(1, 1), (2, 2)]
+
+
+def a_sink_that_was_away_and_has_missed_nothing_keeps_its_index(store: Indexes) -> None:
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1)
+        copy.settle()
+        resume_late(copy)
+    assert (list(store.versions("t")), rebuild_cases.values(store, "id")) == (["shop.t"], [(1,), (2,)])
 
 
 def only_bad_documents_are_dead_letters(server: OpenSearch) -> None:

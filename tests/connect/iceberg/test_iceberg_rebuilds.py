@@ -11,7 +11,7 @@ import pyarrow as pa
 from pyiceberg.schema import Schema
 from pyiceberg.types import BooleanType, IntegerType, NestedField, StringType
 
-from harness.change_pipeline import Pipeline, Time, rename_key
+from harness.change_pipeline import Pipeline, Time, rename_key, resume_late
 from harness.iceberg_lake import Lake
 from harness.rebuild_cases import CASES, Store, remove_time_limits, values
 
@@ -47,6 +47,30 @@ def store(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> Store:
 @pytest.mark.parametrize("case", CASES)
 def test_the_promises_of_every_copy(store: Store, case: Callable[[Store], None]) -> None:
     case(store)
+
+
+def test_a_sink_that_was_away_and_has_missed_nothing_keeps_its_table(store: Store, lake: Lake) -> None:
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1)
+        copy.settle()
+        lake.table("lake.t").update_schema().add_column("note", StringType()).commit()
+        resume_late(copy)
+    assert values(store, "id", "note") == [(1, None), (2, None)]
+
+
+def test_a_users_numeric_column_takes_no_text_that_it_would_change(store: Store, lake: Lake) -> None:
+    lake.catalog.create_namespace("lake")
+    lake.catalog.create_table("lake.t", Schema(NestedField(1, "id", IntegerType()), NestedField(2, "n", IntegerType())))
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1, n="7")
+        copy.settle()
+        copy.write(id=2, n="01234")
+        copy.run()
+        assert "column n: a number would not keep the text as it is: rename or drop the table" in copy.status
+        assert values(store, "id", "n") == [(1, 7)]
+        store.drop("t")
+        copy.settle()
+    assert values(store, "id", "n") == [(1, "7"), (2, "01234")]
 
 
 def test_snapshots_and_partitions_are_kept_and_a_users_column_is_named(store: Store, lake: Lake) -> None:

@@ -7,10 +7,10 @@ from typing import Any
 
 import pytest
 
-from harness.change_pipeline import Json, JsonText, Pipeline, Time, Timestamp, miss_a_tombstone, rename_key
+from harness.change_pipeline import Json, JsonText, Pipeline, Time, Timestamp, miss_a_tombstone, rename_key, resume_late
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
 from ottla.connect.connectors.changes.errors import TableError
-from ottla.connect.connectors.changes.rebuilding import plan
+from ottla.connect.connectors.changes.rebuilding import plan, rebuild
 from ottla.connect.connectors.jdbc.sink import task as task_module
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
@@ -43,6 +43,7 @@ def no_snapshot(monkeypatch: pytest.MonkeyPatch) -> None:
 def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
     """No result depends on the speed of the machine."""
     monkeypatch.setattr(plan, "SNAPSHOT_SECONDS", 3600.0)
+    monkeypatch.setattr(rebuild, "_LOAD_SHARE", float("inf"))
     monkeypatch.setattr(task_module, "_BUSY_TURN_SECONDS", 3600.0)
     monkeypatch.setattr(task_module, "_IDLE_TURN_SECONDS", 3600.0)
 
@@ -157,8 +158,7 @@ def test_without_a_backfill_rows_get_the_new_key_from_their_values(db: Db) -> No
 
 
 @pytest.mark.usefixtures("no_snapshot")
-def test_a_value_without_a_conversion_waits_for_a_snapshot(pg: Db, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("ottla.connect.connectors.changes.rebuilding.rebuild._LOAD_SHARE", float("inf"))
+def test_a_value_without_a_conversion_waits_for_a_snapshot(pg: Db) -> None:
     with pipeline(pg, TOLERANT) as copy:
         copy.write(id=1, n="one")
         copy.settle()
@@ -182,6 +182,36 @@ def test_rows_that_the_topic_lacks_stay_in_the_renamed_copy(db: Db) -> None:
         db.run("ALTER TABLE t RENAME TO kept")
         copy.settle()
     assert (db.rows(), db.rows("kept")) == ([(1, 1)], [(1, 0), (99, 0)])
+
+
+def test_a_row_that_is_added_while_the_swap_waits_is_not_lost(pg: Db) -> None:
+    with pipeline(pg) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        pg.run("CREATE VIEW v AS SELECT id FROM t")
+        rename_key(copy, [1])
+        copy.run()
+        pg.run("INSERT INTO t VALUES (99, 0)", "DROP VIEW v")
+        copy.run()
+        assert "it would lose 1 row that the topic does not have" in copy.status
+    assert pg.rows() == [(1, 0), (99, 0)]
+
+
+def test_an_old_truncate_removes_only_the_rows_of_its_topic(sqlite: Db) -> None:
+    with pipeline(sqlite, {"truncate.enabled": "true", "collection.name.format": "t"}) as copy:
+        copy.write(table="west", id=1, n=0)
+        copy.truncate("west")
+        copy.settle()
+        copy.write(table="east", id=2, n=0)
+        copy.settle()
+        sqlite.run("INSERT INTO t VALUES (99, 0)")
+        copy.write("nr", table="east", nr=2, n=0)
+        copy.delete("east", id=2)
+        copy.run()
+        assert "it would lose 1 row that the topic does not have" in copy.status
+        sqlite.run("DROP TABLE t")
+        copy.settle()
+    assert sqlite.rows() == [(2, 0)]
 
 
 def test_a_users_table_is_never_replaced(db: Db) -> None:
@@ -314,6 +344,16 @@ def test_a_tombstone_that_compaction_has_removed_is_noticed(db: Db) -> None:
         db.run("DROP TABLE t")
         copy.settle()
     assert db.rows() == [(2,), (3,)]
+
+
+@pytest.mark.parametrize("task_count", [1, 2])
+def test_a_sink_that_was_away_and_has_missed_nothing_keeps_its_table(sqlite: Db, task_count: int) -> None:
+    with pipeline(sqlite, task_count=task_count) as copy:
+        copy.write(id=1)
+        copy.settle()
+        sqlite.run("ALTER TABLE t ADD note TEXT", "UPDATE t SET note = 'mine'")
+        resume_late(copy)
+    assert sqlite.rows() == [(1, "mine"), (2, None)]
 
 
 def test_postgres_keeps_grants_and_names_what_it_cannot_keep(pg: Db) -> None:
