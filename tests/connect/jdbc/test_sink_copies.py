@@ -16,7 +16,7 @@ from harness import mariadb
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db
 from harness.mysql_cdc.servers import binlog_server
 from ottla.connect.api import DataType, Default, RetriableError, SinkRecord, TopicPartition, array_of, struct_of
-from ottla.connect.connectors.databases.writes import TableError
+from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.jdbc.sink.waiting import resolver
 from ottla.connect.connectors.jdbc.sink.waiting.store import WaitingStore
 from ottla.connect.testing import SinkTester

@@ -11,7 +11,7 @@ from harness.jdbc_databases import TOLERANT, Db, dead_letters, records
 from harness.mariadb import Mariadb
 from harness.postgres import Postgres
 from ottla.connect.api import BadRecordError, ConfigError, DataType, RetriableError, TopicPartition, struct_of
-from ottla.connect.connectors.databases.writes import TableError
+from ottla.connect.connectors.changes.errors import TableError
 
 ROW = struct_of([("id", DataType("int64")), ("a", DataType("string", optional=True))])
 UPSERT = {"insert.mode": "upsert", "pk.mode": "record_value", "pk.fields": "id"}

@@ -7,7 +7,7 @@ import pytest
 
 from harness.jdbc_databases import DEBEZIUM_SINK, Db
 from ottla.connect.api import DataType, Header, SinkRecord, struct_of
-from ottla.connect.connectors.databases.writes import TableError
+from ottla.connect.connectors.changes.errors import TableError
 
 COPY = {
     "insert.mode": "upsert",

@@ -8,9 +8,9 @@ from msgspec import Struct
 
 from ottla.connect.api import SinkRecord, Values
 from ottla.connect.config.allowed_directories import AllowedDirectories
+from ottla.connect.connectors.changes.rows import Action, Change
 from ottla.connect.connectors.databases.address import Address
-from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import Action, Change, Table
+from ottla.connect.connectors.databases.model import Database, Table
 
 if TYPE_CHECKING:
     from pyiceberg.catalog import Catalog

@@ -108,6 +108,16 @@ class Constraints(Struct, frozen=True, kw_only=True, cache_hash=True):
         return [key for key in self.foreign_keys if key.parent == self.table]
 
 
+class Table(Struct, frozen=True, cache_hash=True):
+    """A destination table."""
+
+    name: str
+    """As the connector's settings give it."""
+    sql: str
+    columns: tuple[Column, ...]
+    constraints: Constraints
+
+
 class Database(Protocol):
     """A connection in autocommit mode, for one thread."""
 

@@ -13,9 +13,10 @@ from msgspec.structs import replace
 from ottla.client import ConsumerRecord
 from ottla.connect.api import SinkRecord
 from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import Change, TableError
 from ottla.connect.connectors.table_sinks import TableWriter
 from ottla.connect.tasks.error_policy import ErrorPolicy
 from ottla.connect.tasks.pipeline import Pipeline

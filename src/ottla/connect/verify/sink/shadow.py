@@ -4,9 +4,9 @@ from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
 from ottla.client import TopicPartition
+from ottla.connect.connectors.changes.rows import Change, Layout
 from ottla.connect.connectors.changes.unchanged import UNCHANGED, Placeholders
-from ottla.connect.connectors.databases.model import Column, Database, find_column
-from ottla.connect.connectors.databases.writes import Change, Layout, Table
+from ottla.connect.connectors.databases.model import Column, Database, Table, find_column
 from ottla.connect.verify.control import CannotTell, Control
 from ottla.connect.verify.findings import Findings
 from ottla.connect.verify.reports import Progress

@@ -10,8 +10,7 @@ from ottla.connect.connectors.changes.families import comment_for, family_of
 from ottla.connect.connectors.changes.holds import Hold, Holds
 from ottla.connect.connectors.changes.rebuilding.plan import Plan, Usage, Version, obstacle, plan_for
 from ottla.connect.connectors.changes.rows import Layout
-from ottla.connect.connectors.databases.model import Column, Constraints, Dialect, Family, find_column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Constraints, Dialect, Family, Table, find_column
 from ottla.connect.connectors.jdbc.sink import column_types
 from ottla.connect.connectors.jdbc.sink.changes import ANY
 from ottla.connect.connectors.jdbc.sink.evolution import Rebuild, Retype, decide, fallback_type, may_leave_family

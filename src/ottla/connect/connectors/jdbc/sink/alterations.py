@@ -7,8 +7,7 @@ While DDL waits for its lock, all other users of the table wait behind it. So it
 import re
 from typing import TYPE_CHECKING, Final, NamedTuple, cast
 
-from ottla.connect.connectors.databases.model import Column, Database
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Database, Table
 from ottla.connect.connectors.jdbc.sink.errors import TableBusyError
 
 if TYPE_CHECKING:

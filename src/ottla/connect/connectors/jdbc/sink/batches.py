@@ -12,8 +12,7 @@ from msgspec import Struct
 from ottla.connect.api import SinkRecord
 from ottla.connect.connectors.changes.merging import NetChanges
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action
-from ottla.connect.connectors.databases.model import Column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Table
 
 RUN_MIN: Final = 16
 """From this number on, neighbouring records of one form are cheaper to handle together."""

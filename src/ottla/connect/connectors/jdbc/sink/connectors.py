@@ -18,10 +18,10 @@ from ottla.connect.api import (
 )
 from ottla.connect.api.connector import KeyUse
 from ottla.connect.api.connector_settings import ERRORS_TOLERANCE, TRANSFORM_ALIASES
+from ottla.connect.connectors.changes.rows import Action
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.databases.address import Address
 from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import Action
 from ottla.connect.connectors.jdbc.connection import address_of, connection_errors, connection_files, connection_needs
 from ottla.connect.connectors.jdbc.sink import settings
 from ottla.connect.connectors.jdbc.sink.options import Options

@@ -13,8 +13,7 @@ from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, RebuildNeed
 from ottla.connect.connectors.changes.families import comment_for
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.connect.connectors.databases.model import Column, Constraints, Database, find_column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Constraints, Database, Table, find_column
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, execute_ddl, postgres_comment
 from ottla.connect.connectors.jdbc.sink.batches import Statement, statement
 from ottla.connect.connectors.jdbc.sink.column_types import column_type

@@ -23,8 +23,7 @@ from ottla.connect.api import DataType, Field
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
 from ottla.connect.connectors.changes.families import differ, family_in, family_of
 from ottla.connect.connectors.changes.rows import Layout
-from ottla.connect.connectors.databases.model import Column, Dialect, find_column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Dialect, Table, find_column
 from ottla.connect.connectors.jdbc.sink.column_types import column_type, new_column
 
 _LOSSLESS: Final = frozenset(

@@ -10,8 +10,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from ottla.connect.connectors.changes.rows import Change
-from ottla.connect.connectors.databases.model import Column, Database
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Database, Table
 from ottla.connect.connectors.jdbc.sink.alterations import execute_ddl
 from ottla.connect.connectors.jdbc.sink.encoding.fitting import MisfitError
 from ottla.connect.connectors.jdbc.sink.evolution import is_own

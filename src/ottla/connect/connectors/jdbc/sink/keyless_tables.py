@@ -20,8 +20,7 @@ from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.events import is_envelope, is_keyless_truncate
 from ottla.connect.connectors.changes.families import comment_for, differ, family_of
 from ottla.connect.connectors.changes.rows import Change, Layout
-from ottla.connect.connectors.databases.model import Database, find_column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Database, Table, find_column
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, postgres_comment
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.column_types import column_type

@@ -6,8 +6,8 @@ from functools import cached_property
 from typing import Any, Final
 
 from ottla.connect.api import DataType, Field
+from ottla.connect.connectors.changes.rows import Change, Layout
 from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import Change, Layout
 from ottla.connect.connectors.jdbc.sink.column_types import column_type, inferred_type, new_column
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import ENCODING_ERRORS, Encoders
 from ottla.connect.connectors.jdbc.sink.options import Options

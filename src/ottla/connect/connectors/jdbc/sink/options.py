@@ -5,7 +5,7 @@ from typing import Literal
 
 from msgspec import Struct
 
-from ottla.connect.connectors.databases.writes import Action
+from ottla.connect.connectors.changes.rows import Action
 from ottla.formats.java.datetimes.zones import Zone
 
 KeyMode = Literal["none", "kafka", "record_key", "record_value", "record_header"]

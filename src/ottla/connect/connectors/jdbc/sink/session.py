@@ -15,8 +15,8 @@ from operator import attrgetter
 from typing import Final
 
 from ottla.connect.api import SinkRecord
-from ottla.connect.connectors.databases.model import Column, Database, find_column
-from ottla.connect.connectors.databases.writes import Action, Change, Layout, Table
+from ottla.connect.connectors.changes.rows import Action, Change, Layout
+from ottla.connect.connectors.databases.model import Column, Database, Table, find_column
 from ottla.connect.connectors.jdbc.sink.batches import RUN_MIN, Row, Statement, in_order, merged, statement
 from ottla.connect.connectors.jdbc.sink.destinations import Destinations, History
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import ENCODING_ERRORS

@@ -3,8 +3,8 @@
 from typing import Final, Literal
 
 from ottla.connect.api import Definition, Setting, Type
+from ottla.connect.connectors.changes.rows import Action
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
-from ottla.connect.connectors.databases.writes import Action
 from ottla.connect.connectors.jdbc.connection import CONNECTION, time_zone
 from ottla.connect.connectors.jdbc.sink.options import KeyMode
 from ottla.settings.setting import Support, group, ignored, rejected

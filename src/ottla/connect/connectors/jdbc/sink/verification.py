@@ -7,8 +7,8 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.connect.api import SinkRecord
-from ottla.connect.connectors.databases.model import Database, Dialect
-from ottla.connect.connectors.databases.writes import Change, Table
+from ottla.connect.connectors.changes.rows import Change
+from ottla.connect.connectors.databases.model import Database, Dialect, Table
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.destinations import Destinations
 from ottla.connect.connectors.jdbc.sink.options import Options

@@ -8,7 +8,7 @@ from typing import Any
 from msgspec import Struct
 from msgspec.structs import astuple
 
-from ottla.connect.connectors.databases.writes import Change
+from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.jdbc.sink.batches import Row, Statement
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import ENCODING_ERRORS
 from ottla.connect.connectors.jdbc.sink.encoding.fitting import Check, ColumnValueError, MisfitError

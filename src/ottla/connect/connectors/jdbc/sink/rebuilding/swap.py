@@ -9,8 +9,8 @@ import re
 from collections.abc import Iterator, Sequence
 from typing import Final, NamedTuple
 
-from ottla.connect.connectors.databases.model import Database
-from ottla.connect.connectors.databases.writes import Table, TableError
+from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.connectors.databases.model import Database, Table
 from ottla.connect.connectors.jdbc.sink.alterations import apply_alteration, execute_ddl, sqlite_replacement
 from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import is_own, source_family

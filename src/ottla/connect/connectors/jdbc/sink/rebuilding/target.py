@@ -11,8 +11,7 @@ from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding.rebuild import Steps
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Change, Layout
-from ottla.connect.connectors.databases.model import Column, Database, find_column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Database, Table, find_column
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.destinations import Destinations
 from ottla.connect.connectors.jdbc.sink.encoding.encoders import ENCODING_ERRORS, Encoders

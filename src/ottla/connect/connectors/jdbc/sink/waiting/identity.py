@@ -4,8 +4,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime
 from typing import Any
 
-from ottla.connect.connectors.databases.model import Column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Table
 from ottla.connect.connectors.jdbc.sink.batches import Row
 from ottla.formats.values.decimals import abbreviated, decimal_text, to_decimal
 

@@ -8,8 +8,7 @@ expression, and then the write itself fails.
 from collections.abc import Callable, Iterator, Sequence
 from typing import Any, Final
 
-from ottla.connect.connectors.databases.model import Column, Database, ForeignKey, find_column
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Database, ForeignKey, Table, find_column
 from ottla.connect.connectors.jdbc.sink.batches import Row, Statement
 from ottla.connect.connectors.jdbc.sink.waiting.identity import describe, identity
 from ottla.connect.connectors.jdbc.sink.waiting.plan import Kind, Obstacle

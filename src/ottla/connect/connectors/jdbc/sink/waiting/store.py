@@ -12,7 +12,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.connect.api import SinkRecord, TopicPartition
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Table
 from ottla.connect.connectors.jdbc.sink.batches import Row, Statement
 from ottla.connect.connectors.jdbc.sink.waiting.identity import identity_of
 

@@ -12,8 +12,7 @@ from uuid import NAMESPACE_OID, uuid5
 
 from msgspec.structs import replace
 
-from ottla.connect.connectors.databases.model import Column, Database
-from ottla.connect.connectors.databases.writes import Table
+from ottla.connect.connectors.databases.model import Column, Database, Table
 from ottla.connect.connectors.jdbc.sink.batches import Row, statement
 from ottla.connect.connectors.jdbc.sink.waiting.identity import comparable
 from ottla.connect.connectors.jdbc.sink.waiting.plan import Obstacle
