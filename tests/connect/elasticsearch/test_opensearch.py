@@ -49,14 +49,14 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
         rebuild_cases.several_tasks_follow_a_new_key_and_new_types,
         rebuild_cases.a_users_table_waits_alone_and_is_built_anew_once_dropped,
         aliases_settings_and_mappings_are_carried_over,
-        a_new_key_in_a_users_index_is_named,
     ]
     run_rebuild_cases(server, monkeypatch, cases)
 
 
 @pytest.mark.soak
 def test_the_promises_of_every_copy(server: OpenSearch, monkeypatch: pytest.MonkeyPatch) -> None:
-    cases = [*rebuild_cases.CASES, a_sink_that_was_away_and_has_missed_nothing_keeps_its_index]
+    own = [a_new_key_in_a_users_index_is_named, a_sink_that_was_away_and_has_missed_nothing_keeps_its_index]
+    cases = [*rebuild_cases.CASES, *own]
     run_rebuild_cases(server, monkeypatch, cases)
 
 
