@@ -33,7 +33,7 @@ EXCUSES = {
 }
 """The kinds of steps that are not ordinary. After one, the source may fail or name a table in its status, with a
 message that matches the pattern."""
-KEYLESS_EXCUSES = {"keyless_table": "has no key|has lost its key|records without a readable key|replica identity"}
+KEYLESS_EXCUSES = {"keyless_table": "has no key|has lost its key|replica identity"}
 """The topic of a table without a key cannot always converge."""
 TYPE_CHANGES = frozenset({"widen", "widen_key", "rewrite", "rename_column", "retype", "change_key"})
 """After these a field may have another type, which a schema registry refuses until its user allows that."""

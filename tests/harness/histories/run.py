@@ -123,8 +123,7 @@ class Trial:
         with_topics = [topic.removeprefix(self._topic("")) for topic in self._table_topics()]
         captured = captured_tables(self._history.setup, self._database, with_topics)
         tables = [table for table in captured if self._is_in_its_topic(table)]
-        # A sink that writes by key cannot take the records of a table that has had none.
-        keyed = [table for table in tables if not table.name.startswith(KEYLESS_PREFIX)]
+        keyed = [table for table in tables if table.key]
         for name in suitable(targets, self._history.setup):
             self._judge_sink(name, keyed)
 
@@ -259,6 +258,8 @@ class Trial:
         place = f"the {name} sink"
         # The topics of tables that are gone are consumed too: they must not stop the others.
         subscribed = {topic for topic in self._table_topics() if not topic.startswith(self._topic(KEYLESS_PREFIX))}
+        # A sink that writes by key takes a table that began without one only once it has one.
+        subscribed |= self._table_topics() & {self._topic(table.name) for table in tables}
         rng = Random(f"{self._history.seed} {name}")
         # Each batch is a commit to several Iceberg tables, which takes long.
         batch_sizes = range(20, 80) if name == "iceberg" else range(1, rng.choice([10, 40]))

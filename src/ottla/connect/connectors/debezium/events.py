@@ -181,7 +181,9 @@ class Events:
         if self.options.emits_tombstones and "d" not in self._skipped:
             self.records.append(replace(self.records[-1], value=None, value_schema=None))
 
-    def delete_stale(self, table: TableSchema, key: Row, before: Row, source: Row, stored_key: StoredKey) -> None:
+    def delete_stale(
+        self, table: TableSchema, key: Row, before: Row, source: Row, stored_key: StoredKey | None
+    ) -> None:
         """Add the delete of a key that is only in the topic. It belongs to no transaction."""
         event = self.example(table, "d", key, before, source)
         event = replace(event, value_schema=envelope_for(table, before), stored_key=stored_key)

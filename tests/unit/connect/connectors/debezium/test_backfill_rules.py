@@ -43,6 +43,8 @@ class Case(Struct, frozen=True, kw_only=True):
 
     rows: tuple[tuple[Any, ...], ...] = ((1, 0), (2, 7), (4, 0))
     schema: TableSchema = TABLE
+    earlier_schemas: tuple[TableSchema, ...] = (TABLE,)
+    """The topic has its rows once with each."""
     settings: Mapping[str, str] = {}
     cause: str = "suspicion"
     partitions: int = 1
@@ -71,6 +73,10 @@ CASES = [
     Case(settings=ONE_TOPIC, events="r2 r4 d3"),
     Case(settings=ONE_TOPIC | UNWRAP | {"transforms": "route,unwrap"}, events="r2 r4", status="may be another table's"),
     Case(schema=KEYLESS, rows=((1, 0),), events="r1", status="it has no key"),
+    Case(earlier_schemas=(KEYLESS, KEYLESS), events="r1 r2 r4 d3"),
+    Case(earlier_schemas=(KEYLESS,), cause="signal", settings=UNWRAP, partitions=2, events="r1 r2 r4 d3"),
+    Case(earlier_schemas=(TABLE, KEYLESS), events="r1 r2 r4 d3"),
+    Case(earlier_schemas=(KEYLESS,), schema=table(("added",), id=INT, added=INT), rows=((1, 5),), events="r1"),
     Case(schema=table(("id", "n"), id=INT, n=INT), rows=((1, 0),), events="r1 d1 d2 d3 r1"),
     Case(
         schema=table(id=DataType("int32", name="io.debezium.time.Date"), n=INT),
@@ -163,7 +169,8 @@ def test_a_backfill_emits_what_the_topic_needs_or_says_why_it_cannot(
 ) -> None:
     monkeypatch.setattr("ottla.connect.connectors.debezium.backfills._TURN_SECONDS", 0)
     connector = Connector(case)
-    connector.events.read(TABLE, [TABLE.decode((number, 0)) for number in (1, 2, 3)], SOURCE)
+    for schema in case.earlier_schemas:
+        connector.events.read(schema, [schema.decode((number, 0)) for number in (1, 2, 3)], SOURCE)
     connector.commit()
     connector.suspect(case.cause)
     with closing(connector.backfills):

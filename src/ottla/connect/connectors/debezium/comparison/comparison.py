@@ -139,6 +139,14 @@ class Comparison:
             }
             yield [(record, stale[place]) for place, record in by_place.items() if place in stale]
 
+    def key_of(self, table: TableSchema, row: tuple[Row, Row], source: Row) -> bytes | None:
+        """Return the key that a row would have in the topic, or None if the transforms keep the row from it."""
+        try:
+            record = self._conversion.snapshot_record(table, row, source)
+        except NotComparableError:
+            return None
+        return record.key if record is not None and record.topic == self.baseline.topic else None
+
     def extent(self) -> TopicExtent:
         """Return the current offsets of the topic. One that had no record at the baseline need not exist."""
         extent = self._topics.extent(self.baseline.topic)

@@ -2,11 +2,14 @@
 
 The topic is read while the log is streamed. Only for the deletes the stream waits, until every record is committed and
 has been read back. No insert can then come between finding a key stale and deleting it.
+
+A row from a time when the table had no key stands for the key that it would have now. Sinks that write by the record
+key have skipped it, but one that takes the key from the row's columns has it.
 """
 
 import pickle
 import time
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterable, Iterator, Mapping
 from contextlib import closing
 from enum import Enum, auto
 from typing import Final
@@ -26,9 +29,10 @@ from ottla.connect.connectors.debezium.comparison.destination import (
     owner_of,
 )
 from ottla.connect.connectors.debezium.comparison.keys import folded_keys, have_same_value
+from ottla.connect.connectors.debezium.comparison.rules import Version
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.snapshot_queue import Backfill, MovedKeys
-from ottla.connect.connectors.debezium.tables import Row
+from ottla.connect.connectors.debezium.tables import Row, TableSchema
 
 HOLD_SECONDS: Final = 1.0
 """How long the stream waits for the rest of the topic, and then for deletes, before it gets another turn."""
@@ -50,7 +54,10 @@ class Turn(Enum):
 class _Delete(Struct, frozen=True):
     """What the delete of one form of a key needs."""
 
-    stored: StoredKey
+    key: bytes
+    """As in the index."""
+    stored: StoredKey | None
+    """None if the record has no key."""
     columns: Row
     is_ambiguous: bool
     """Whether it may be the key of a live row in another notation."""
@@ -71,7 +78,7 @@ class StaleKeys:
     ) -> None:
         self.deleted = 0
         self.has_unknown = False
-        """Whether the topic has old rows that have no key, cannot be decoded, or may be another table's."""
+        """Whether the topic has old rows that cannot be decoded, or may be another table's."""
         self.is_withheld = False
         """Whether keys remain because the backfill may have left out rows."""
         self.moved_keys: MovedKeys | None = None
@@ -92,12 +99,12 @@ class StaleKeys:
             yield Turn.SHARE
         self._has_moved_keys = comparison.has_moved_keys
         for records in comparison.stale_records():
-            deletes = [(version.key, self._delete_of(record)) for record, version in records]
+            deletes = self._deletes_of(records)
             # All forms of a key are deleted at once, because the first delete confirms the key.
-            entries = self._index.take_pending([key for key, _ in deletes])
-            for key, delete in deletes:
-                if delete is not None:
-                    entries[key] = pickle.dumps([*_load(entries.get(key)), delete])
+            entries = self._index.take_pending([delete.key for delete in deletes])
+            for delete in deletes:
+                forms = {form.stored: form for form in (*_load(entries.get(delete.key)), delete)}
+                entries[delete.key] = pickle.dumps(list(forms.values()))
             self._index.put_pending(entries)
             yield Turn.SHARE
         while self._index.has_pending and not self.is_withheld:
@@ -132,8 +139,6 @@ class StaleKeys:
 
     def _emit(self, keys: list[bytes], entries: Mapping[bytes, bytes]) -> None:
         schema = self._probe.schema
-        blank_key, blank_row = schema.blank()
-        assert blank_key is not None
         folded = folded_keys(keys)
         found = self._index.versions(folded)
         live = [key for key, versions in found.items() if versions[0].is_confirmed]
@@ -143,8 +148,7 @@ class StaleKeys:
         for key, text in zip(keys, folded, strict=True):
             has_live_value = any(have_same_value(key, other) for other in similar.get(text, ()))
             for delete in _load(entries[key]):
-                event_key = {name: delete.columns.get(name, blank) for name, blank in blank_key.items()}
-                before = {name: delete.columns.get(name, blank) for name, blank in blank_row.items()}
+                event_key, before = _key_and_row(schema, delete.columns)
                 self._events.delete_stale(schema, event_key, before, self._probe.source, delete.stored)
                 if delete.is_ambiguous or text in similar:
                     self._backfill.reads_again = True
@@ -154,7 +158,13 @@ class StaleKeys:
                     self._has_moved_keys = True
             self.deleted += 1
 
-    def _delete_of(self, stored: StoredRecord) -> _Delete | None:
+    def _deletes_of(self, records: Iterable[tuple[StoredRecord, Version]]) -> list[_Delete]:
+        deletes = [delete for record, version in records if (delete := self._delete_of(record, version.key))]
+        # A key that has records of its own is live, has been deleted, or gets its delete from them.
+        known = self._index.versions(folded_keys([delete.key for delete in deletes if delete.stored is None]))
+        return [delete for delete in deletes if delete.stored is not None or delete.key not in known]
+
+    def _delete_of(self, stored: StoredRecord, indexed_key: bytes) -> _Delete | None:
         """Return None unless a record is certainly a row of the table."""
         try:
             record = self._output.decode(stored)
@@ -165,24 +175,41 @@ class StaleKeys:
         if event is None or event.operation in ("delete", "truncate"):
             return None
         owner = owner_of(record, event.source, self._probe, self._destination)
-        if owner != "table" or stored.key is None:
-            # A sink that has copied the table without a key builds it anew from the records that have one.
-            is_replaced = owner == "table" and self._events.options.copies_keyless
-            self.has_unknown |= owner != "other" and not is_replaced
+        if owner != "table":
+            self.has_unknown |= owner == "unknown"
             return None
         schema = self._probe.schema
         assert schema.key_schema is not None
         key = key_value(record.key)
         columns = key_columns(schema, key, event.row)
-        has_other_fields = (frozenset(key) if isinstance(key, dict) else None) != self._destination.key_fields
         lacks_columns = any(field.name not in columns for field in schema.key_schema.fields)
+        if stored.key is None:
+            # A sink that has copied the table without a key builds it anew from the records that have one.
+            return None if lacks_columns or self._events.options.copies_keyless else self._delete_of_keyless(columns)
+        has_other_fields = (frozenset(key) if isinstance(key, dict) else None) != self._destination.key_fields
         is_ambiguous = has_other_fields or lacks_columns or self._has_other_types(record.key_schema)
-        return _Delete(StoredKey(stored.partition, stored.key), columns, is_ambiguous)
+        return _Delete(indexed_key, StoredKey(stored.partition, stored.key), columns, is_ambiguous)
+
+    def _delete_of_keyless(self, columns: Row) -> _Delete | None:
+        schema = self._probe.schema
+        key = self._comparison.key_of(schema, _key_and_row(schema, columns), self._probe.source)
+        if key is None:
+            self.has_unknown = True
+            return None
+        return _Delete(key, None, columns, is_ambiguous=False)
 
     def _has_other_types(self, key_schema: DataType | None) -> bool:
         """Return True if a live key may be this one in another notation, as microseconds are to milliseconds."""
         current = self._destination.key_schema
         return key_schema is not None and current is not None and _notations(key_schema) != _notations(current)
+
+
+def _key_and_row(schema: TableSchema, columns: Row) -> tuple[Row, Row]:
+    """Return a key and a row that are blank except for some columns."""
+    blank_key, blank_row = schema.blank()
+    assert blank_key is not None
+    key = {name: columns.get(name, blank) for name, blank in blank_key.items()}
+    return key, {name: columns.get(name, blank) for name, blank in blank_row.items()}
 
 
 def _load(entry: bytes | None) -> list[_Delete]:
