@@ -41,6 +41,11 @@ def test_a_copy_follows_new_keys_and_types(release: Release, servers: Servers, c
     )
 
 
+@pytest.mark.timeout(600)
+def test_a_rebuild_during_a_backfill_gives_a_column_only_its_new_type(servers: Servers, clock: SkippingClock) -> None:
+    assert_no_counterexample([run(generate("mysql-9", 3), servers, clock, ["mysql"])])
+
+
 def assert_no_counterexample(outcomes: list[Outcome]) -> None:
     print(summary(outcomes))
     for outcome in outcomes:

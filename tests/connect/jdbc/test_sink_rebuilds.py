@@ -77,6 +77,19 @@ def test_a_column_becomes_text_in_place_and_a_number_again_by_a_rebuild(db: Db) 
     assert tables(db) == ["other", "t"]
 
 
+def test_a_late_record_does_not_give_a_column_its_earlier_type_again(sqlite: Db) -> None:
+    with pipeline(sqlite, partitions=2, task_count=2) as copy:
+        copy.write(id=0, code="7")
+        for key in range(8):
+            copy.delete(id=key)
+        late, *deletes = copy.topics.records("shop.t")
+        key = next(key for key, record in enumerate(deletes) if record.partition != late.partition)
+        copy.write(id=key, code=7)
+        copy.step(owner_of("shop.t", 1 - late.partition, 2))
+        copy.settle()
+    assert sqlite.rows() == [(key, 7)]
+
+
 @pytest.mark.parametrize("task_count", [1, 3])
 def test_a_key_changes_while_the_sink_is_behind(db: Db, task_count: int) -> None:
     with pipeline(db, partitions=4, task_count=task_count) as copy:

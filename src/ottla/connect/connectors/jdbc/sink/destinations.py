@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, RebuildNeededError, TableError, describe_record
-from ottla.connect.connectors.changes.families import comment_for
+from ottla.connect.connectors.changes.families import comment_for, differ, family_of
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.databases.model import Column, Constraints, Database, Table, find_column
@@ -24,11 +24,13 @@ from ottla.connect.connectors.jdbc.sink.evolution import (
     Rebuild,
     Retype,
     Wait,
+    confirm_retype,
     decide,
     decide_foreign,
     fallback_type,
     is_own,
     may_leave_family,
+    source_family,
 )
 from ottla.connect.connectors.jdbc.sink.new_columns import NewColumns
 from ottla.connect.connectors.jdbc.sink.options import Options
@@ -132,6 +134,10 @@ class Destinations:
         Otherwise raises an error with the SQL: ``ValueError`` if the record is to blame, or else ``TableError``.
         """
         database, options, layout = self._database, self._options, change.layout
+        if layout.is_outdated and misfit.new_type and self._has_other_family(misfit.column, layout):
+            # The column would keep the wider type after a backfill has replaced the row.
+            problem = f"{describe_record(change.record)} cannot be written to the column {misfit.column.name}"
+            raise TableError(table.name, f"{problem}: {misfit}: {SNAPSHOT_REMEDY}")
         statements = alteration(database, table, misfit.column, misfit.new_type, misfit.comment)
         advice = f"{misfit}: run {'; '.join(statements)}"
         is_table_to_blame = layout.is_captured or isinstance(misfit, _MissingFieldError)
@@ -194,9 +200,11 @@ class Destinations:
 
         def decision_for(table: Table, layout: Layout) -> Retype | Rebuild | Wait | None:
             decision = self._decide(table, layout, is_merged=is_merged)
+            first_layout = partial(self._first_layout, table, changes, history)
+            if isinstance(decision, Retype) and is_own(table) and not is_merged:
+                return confirm_retype(decision, first_layout())
             if decision is not None or is_merged or is_own(table):
                 return decision
-            first_layout = partial(self._first_layout, table, changes, history)
             return decide_foreign(table, layout, self._matches(table, layout), self._database.dialect, first_layout)
 
         # The last layout is looked at again, in case a type has changed and then changed back.
@@ -219,6 +227,11 @@ class Destinations:
                             table, change, MisfitError(column, reason, new_type, comment_for(field.type))
                         )
         return table
+
+    def _has_other_family(self, column: Column, layout: Layout) -> bool:
+        family = source_family(column)
+        fields = [field for field in layout.fields if self._column([column], field, layout)]
+        return family is not None and any(differ(family, family_of(field.type)) for field in fields)
 
     def _evolution(self, table: Table, layout: Layout, *, is_merged: bool) -> Retype | Rebuild | None:
         return decide(table, layout, self._matches(table, layout), is_merged=is_merged)

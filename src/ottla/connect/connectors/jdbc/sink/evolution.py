@@ -7,6 +7,7 @@ has. That shows a later change even where one column type serves several familie
 |---|---|---|
 | a wider type of the same family | altered when a value needs it (`fitting`) | the same |
 | a family that holds all values, as text does for numbers | altered | altered unless a user has chosen the type |
+| that family, if the topic began with it | rebuilt | the same as above |
 | any other family | rebuilt | it waits for its owner, unless the column is text |
 | other key columns, or a key of another family | rebuilt | it waits for its owner |
 
@@ -99,6 +100,15 @@ def decide(
         elif may_rebuild and not is_merged:
             return Rebuild(reason)
     return retype
+
+
+def confirm_retype(retype: Retype, first: Layout | None) -> Retype | Rebuild:
+    """Return a rebuild if the topic's first row has the new family, because the record may then be an old one.
+
+    Partitions have no order. Only a rebuild finds out which type is the newest.
+    """
+    earlier = {field.name: family_of(field.type) for field in (first.fields if first else ())}
+    return Rebuild(retype.reason) if earlier.get(retype.field.name) == family_of(retype.field.type) else retype
 
 
 def decide_foreign(
