@@ -194,7 +194,7 @@ def test_a_join_with_the_history_of_an_aggregation_warns_and_its_subquery_does_n
     create(server, f"CREATE TABLE viewed AS {count};")
 
     (entity,) = server.run("CREATE STREAM rough AS SELECT s.k, id, n FROM sales s JOIN viewed v ON s.k = v.k;")
-    assert "compute the table in a subquery" in entity["warnings"][0]["message"]
+    assert "RECOMPUTE TABLE VIEWED now, or compute it in a subquery" in entity["warnings"][0]["message"]
     wait_drained(
         server, create(server, f"CREATE STREAM exact AS SELECT s.k, id, n FROM sales s JOIN ({count}) v ON s.k = v.k;")
     )
