@@ -18,6 +18,7 @@ LEVELS = ("info", "warning", "error")
 NOT_COUNTED_THERE = {
     "client/_share/preparation.py": "a new group starts at the end, as its setting says",
     "connect/connectors/http_sinks/resumable.py": "its callers count errors; a null value is a deletion",
+    "connect/connectors/jdbc/sink/rebuilding/target.py": "it is about the defaults of columns",
     "connect/connectors/mysql/stream.py": "a backfill replaces the rows",
     "connect/connectors/postgres/task.py": "it is about a replication slot",
     "connect/tasks/offsets_topic.py": "it is about a foreign record in the offsets topic",
