@@ -9,7 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ottla.connect.connectors.debezium.temporal_types import days_since_epoch, iso_date
-from ottla.connect.connectors.postgres import column_types, literals
+from ottla.connect.connectors.postgres import literals
 from ottla.connect.connectors.postgres.spatial_types import SPATIAL_TYPES
 
 POINT_WITH_SRID = "0101000020E6100000000000000000F03F0000000000000040"
@@ -60,6 +60,9 @@ def test_the_types_of_extensions(name: str, text: str, value: object) -> None:
 
 
 def test_an_interval_is_parsed_once_to_convert_it_and_to_find_lost_days(monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("psycopg")
+    from ottla.connect.connectors.postgres import column_types
+
     parse = Mock(wraps=literals.parse_interval)
     monkeypatch.setattr(literals, "parse_interval", parse)
     duration = column_types._interval("numeric")
