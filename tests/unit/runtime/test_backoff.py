@@ -18,6 +18,7 @@ from ottla.client import ErrorCode, TopicPartition
 from ottla.client._cluster.retry import pause_seconds, request_backoff
 from ottla.connect.api import RetriableError
 from ottla.connect.connectors.elasticsearch.cluster import UnavailableError
+from ottla.connect.connectors.elasticsearch.settings import MAX_RETRIES, RETRY_BACKOFF_MS
 from ottla.connect.connectors.elasticsearch.task import BulkTask
 from ottla.formats.registry.rest import RegistryClientError, RestService
 from ottla.metadata.controller.crashes import CrashEvidence
@@ -88,14 +89,13 @@ def services_process() -> list[float]:
 
 
 def elasticsearch() -> list[float]:
-    task = Mock(_config={"max.retries": COUNT, "retry.backoff.ms": 100}, _next_batch=list)
-    task._incomplete.completed = list
-    task._cluster.bulk.side_effect = UnavailableError("down")
+    task = Mock(_config={MAX_RETRIES: COUNT, RETRY_BACKOFF_MS: 100})
+    task._admitted.side_effect = UnavailableError("down")
     delays = []
     for task.retries in range(COUNT):
         with pytest.raises(RetriableError) as raised:
             BulkTask.step(task)
-        task._cluster.bulk.side_effect.__traceback__ = None
+        task._admitted.side_effect.__traceback__ = None
         delays.append(raised.value.backoff_ms / 1000)
     return delays
 
