@@ -95,11 +95,12 @@ def test_a_join_warns_if_its_events_do_not_wait_for_a_delayed_table(source: str,
 def test_a_new_writer_names_the_older_queries_that_need_another_plan(statement: str, outdated: list[str]) -> None:
     log = CommandLog(SOURCES + EARLY_READERS)
     started = log.run(statement).change.started
-    assert outdated_readers(started, log.catalog) == outdated
+    assert outdated_readers(started, log.catalog, log.catalog.queries) == outdated
+    assert outdated_readers(started, log.catalog, ()) == ["a result that you may not describe"] * len(outdated)
     for name in outdated:
         log.run(f"RECOMPUTE {log.catalog.find(name).kind} {name};")
         del log.catalog.queries[log.catalog.definitions[name].query_id or ""]  # Only the new query is left to assess.
-        assert outdated_readers(started, log.catalog) == []
+        assert outdated_readers(started, log.catalog, log.catalog.queries) == []
 
 
 @pytest.mark.parametrize(

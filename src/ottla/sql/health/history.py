@@ -45,7 +45,7 @@ async def history_warnings(
     replaying = [query for query in started if query.settings.get(OFFSET_RESET) != "latest"]
     lineage = Lineage(catalog.queries.values())
     warnings = [warning for query in started for warning in timing_warnings(query.plan, lineage, catalog.delays())]
-    warnings += [OUTDATED_READER.format(name=name) for name in outdated_readers(started, catalog)]
+    warnings += [OUTDATED_READER.format(name=name) for name in outdated_readers(started, catalog, visible_ids)]
     tables = [join.right for query in replaying for join in table_lookups(query.plan) if not join.current]
     topics = {topic for table in tables for topic in lineage.topics_before(table)}
     incomplete = {topic for topic in topics if not catalog.past_results.get(topic, True)}
@@ -95,7 +95,7 @@ def lacks_versions(plan: steps.Plan, catalog: Catalog) -> bool:
     return any(delays.lacks_versions(join.right) for join in table_lookups(plan) if not join.current)
 
 
-def outdated_readers(started: Sequence[Query], catalog: Catalog) -> list[str]:
+def outdated_readers(started: Sequence[Query], catalog: Catalog, visible_ids: Collection[str]) -> list[str]:
     """Return the results of older queries that would be planned differently, or warned of, behind these new ones."""
     earlier = [query for query in catalog.queries.values() if query not in started]
     lineage = Lineage(catalog.queries.values())
@@ -115,7 +115,7 @@ def outdated_readers(started: Sequence[Query], catalog: Catalog) -> list[str]:
         topics = {relation.topic for table in by_time for relation in steps.relations_of(table)}
         has_changed = assessed(plan, name, earlier) != assessed(plan, name, catalog.queries.values())
         if has_changed or not topics.isdisjoint(catalog.combined_topics):
-            names.append(name)
+            names.append(name if query.id in visible_ids else "a result that you may not describe")
     return list(dict.fromkeys(names))
 
 
