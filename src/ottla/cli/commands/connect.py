@@ -177,7 +177,7 @@ def copy(
 
     A URL is postgresql://USER:PASSWORD@HOST:PORT/DATABASE, mysql://... or mariadb://... The target can also be
     sqlite:FILE, iceberg:DIRECTORY or iceberg+https://CATALOG. Both sides are checked first. Run the command again to
-    change the copy's tables or settings; those that you do not mention stay.
+    change the copy. Settings that you do not mention stay, and --table replaces the earlier patterns.
     """
     from ottla.cli.connect import copies
     from ottla.connect.copies.configs import default_name
