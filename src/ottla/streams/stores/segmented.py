@@ -153,13 +153,11 @@ class SegmentedStore:
     @property
     def retained_from(self) -> int:
         """The lowest time within the retention period. It ends at ``newest``, as in Kafka Streams, or at a hold."""
-        # A join reads this for each record, so it compares in place of min() and max().
         processor_metadata = self._processor_metadata
         end = processor_metadata.get(self._newest_key, -1)
         if self._event_time_key in processor_metadata:
             end = min(end, processor_metadata[self._event_time_key])
-        start = end - self.spec.retention_ms + 1
-        return max(0, start)
+        return max(0, end - self.spec.retention_ms + 1)
 
     def observe(self, time: int) -> None:
         if time > self._processor_metadata.get(self._newest_key, -1):
