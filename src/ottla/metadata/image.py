@@ -12,6 +12,7 @@ from msgspec import Struct, field
 
 from ottla.metadata.features import ELIGIBLE_LEADER_REPLICAS_VERSION, METADATA_VERSION, FeatureRange, RecordVersions
 from ottla.model import Uuid
+from ottla.model.decommissioned import decommissioned_nodes
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.security.quotas.entities import Quotas
 
@@ -174,6 +175,20 @@ class ClusterImage(Struct, frozen=True, kw_only=True):
     def empty(self) -> bool:
         """True if the image contains no record, because the log is empty."""
         return not self.features and not self.brokers and not self.topics and not self.configs
+
+    @property
+    def decommissioned(self) -> frozenset[int]:
+        """The nodes that are leaving the cluster, or have left it."""
+        return decommissioned_nodes(self.config(CLUSTER_DEFAULT))
+
+    def assignable_brokers(self) -> list[BrokerRegistration]:
+        """Return the brokers that may get new replicas, including fenced ones."""
+        leaving = self.decommissioned
+        return [
+            broker
+            for broker in self.brokers.values()
+            if broker.broker_id not in leaving and not broker.all_dirs_cordoned
+        ]
 
     def config(self, resource: ConfigResource) -> Mapping[str, str]:
         """Return the settings of one resource that differ from the defaults."""

@@ -71,6 +71,7 @@ _LEFT_BEHIND: Final[Mapping[str, tuple[str, ...]]] = {
         "node.id",
         "ottla.cluster.id",
         "ottla.connect.allowed.directories",
+        "ottla.decommissioned.node.*",
         "ottla.metrics.*",
         "ottla.services.host",
         "ottla.services.worker.processes",

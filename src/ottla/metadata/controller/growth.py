@@ -38,7 +38,7 @@ from ottla.settings.values import parse_list
 
 def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
     """Take the next step for each topic. Check again later if a topic is still growing."""
-    brokers = [broker for broker in state.image.brokers.values() if broker.active and not broker.all_dirs_cordoned]
+    brokers = [broker for broker in state.image.assignable_brokers() if broker.active]
     records: list[MetadataRecord] = []
     state.next_growth_ms = None
     for growing in (*_internal_topics(state), *_service_topics(state)):

@@ -49,7 +49,7 @@ def decide_create_partitions(
 
 def place_partitions(state: ControllerState, *, partitions: int, replication_factor: int) -> list[PartitionImage]:
     """Return new partitions on brokers that ``place_replicas`` chooses. Raises InvalidReplicationFactor."""
-    brokers = [broker for broker in state.image.brokers.values() if not broker.all_dirs_cordoned]
+    brokers = state.image.assignable_brokers()
     placed = place_replicas(brokers, partitions=partitions, replication_factor=replication_factor, rng=state.rng)
     created: list[PartitionImage] = []
     for replicas in placed:

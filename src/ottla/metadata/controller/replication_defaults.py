@@ -19,7 +19,7 @@ DEFAULT_MIN_ISR: Final = 2
 def default_replication_factor(state: ControllerState) -> int:
     """Return the configured factor, or one that fits the cluster. Fenced brokers count, so that a topic that is created
     during a restart gets all its replicas."""
-    brokers = sum(not broker.all_dirs_cordoned for broker in state.image.brokers.values())
+    brokers = len(state.image.assignable_brokers())
     return fit_brokers(state.settings.default_replication_factor, DEFAULT_REPLICAS, brokers)
 
 
