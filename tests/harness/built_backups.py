@@ -8,7 +8,7 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from ottla.backup.layout import Entry, PartitionState, Point, Slice, TopicState, chunk_name
+from ottla.backup.layout import Entry, PartitionState, Point, Slice, TopicState
 from ottla.backup.restore.report import Report
 from ottla.backup.restore.run import Request, prepare_restore
 from ottla.backup.store import open_store
@@ -109,7 +109,7 @@ class BuiltBackup:
                     chunk += data
                     if not pieces:
                         del waiting[log_id]
-                await store.put(chunk_name(f"{number:06d}"), chunk)
+                await store.put_chunk(f"{number:06d}", chunk)
             point = Point(moment_ms=MOMENT_MS, topics=self._topics(), **{"broker_configs": {}, **fields})
             await store.append_entry(
                 Entry(number=entry_number, cluster_id="source", is_base=True, slices=tuple(slices), point=point)

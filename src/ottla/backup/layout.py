@@ -5,9 +5,10 @@
     journal/NUMBER.json    Entry: the slices that were copied since the entry before, and perhaps a restore point
     chunks/NUMBER-ID       record batches as the brokers sent them, in slices of one or more partitions
     slices/NUMBER-ID.json  SliceList: some slices of a base entry that a prune has written
+    keys/ID.json           WrappedKey: the data key of an encrypted backup, whose JSON objects are ``Encrypted``
 
 An entry is written after its chunks, so it refers only to complete ones. Entries are numbered without gaps. A backup
-consists of the newest entry that ``is_base`` and all later ones.
+consists of the newest entry that ``is_base``, all later ones, and the restore points of its ``earlier_points``.
 
 A number is taken by a put that fails if the entry exists, so each entry continues the one before it, however many
 writers there are. A chunk has the number of the entry for which it was written. If that entry exists and no entry
@@ -16,9 +17,9 @@ refers to the chunk, none ever will.
 
 import re
 from collections.abc import Mapping
-from typing import Final, Literal
+from typing import Annotated, Final, Literal
 
-from msgspec import Struct
+from msgspec import Meta, Struct
 
 from ottla.model.backup_status import MissedRecords
 
@@ -27,7 +28,9 @@ CHUNKS: Final = "chunks"
 REPARTITION_SUFFIX: Final = "-repartition"
 """An application deletes the records of such a topic when it has processed them."""
 SLICE_LISTS: Final = "slices"
-VERSION: Final = 1
+KEYS: Final = "keys"
+VERSION: Final = 2
+"""An object has version 1 unless releases up to 0.4.0 would misread it: they refuse any other."""
 _ENTRY_NAME: Final = re.compile(rf"{JOURNAL}/([0-9]{{12}})\.json")
 _PART_NAME: Final = re.compile(rf"(?:{CHUNKS}|{SLICE_LISTS})/([0-9]{{12}})-[0-9a-f]{{16}}(?:\.json)?")
 
@@ -50,7 +53,7 @@ class Slice(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """
 
 
-class PartitionState(Struct, frozen=True, kw_only=True):
+class PartitionState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """A partition at a restore point."""
 
     log_id: int
@@ -60,6 +63,15 @@ class PartitionState(Struct, frozen=True, kw_only=True):
     """The high watermark at the restore point."""
     end_offset: int
     """How far the copy goes. Each transaction with a marker below any ``cut_offset`` has ended below this offset."""
+    complete_until_ms: int | None = None
+    """Only if the partition was offline: the moment of the last point that has all its records, or 0.
+
+    The offsets are then those of what had been copied before, and the guarantee of ``end_offset`` does not hold.
+    """
+
+    @property
+    def is_offline(self) -> bool:
+        return self.complete_until_ms is not None
 
 
 class TopicState(Struct, frozen=True, kw_only=True):
@@ -131,6 +143,8 @@ class Point(Struct, frozen=True, kw_only=True):
     last_copied: tuple[TopicState, ...] = ()
     """Each denied topic that an earlier point has, as it was in the last such point."""
     missed: MissedRecords | None = None
+    excluded_topics: tuple[str, ...] = ()
+    """The topics that the entry's ``selection`` leaves out."""
 
 
 class LastBatch(Struct, frozen=True, array_like=True):
@@ -167,21 +181,61 @@ class SliceList(Struct, frozen=True, kw_only=True):
     slices: tuple[Slice, ...]
 
 
-class Entry(Struct, frozen=True, kw_only=True):
-    version: Literal[1] = 1
+class TopicSelection(Struct, frozen=True, kw_only=True):
+    """The patterns of ``--topic`` and ``--exclude-topic``. Without any, it selects all topics."""
+
+    include: tuple[str, ...] = ()
+    exclude: tuple[str, ...] = ()
+
+
+class EarlierPoint(Struct, frozen=True, array_like=True):
+    """A restore point that a prune has kept before a base. Nothing else of its entry counts."""
+
     number: int
+    moment_ms: int
+    size: int
+    """The bytes of the base's slices that were copied for this point, or for removed ones just before it."""
+
+
+class Entry(Struct, frozen=True, kw_only=True):
+    version: Literal[1, 2] = 1
+    """2 with a ``selection`` or ``earlier_points``."""
+    number: int
+    entry_id: str = ""
+    previous_id: str = ""
+    """The random ``entry_id`` of the entry before. Without conditional puts, another writer can replace that one."""
     cluster_id: str
     is_base: bool = False
     """True for the first entry, and for one into which a prune has merged what is still needed of the earlier ones."""
     slices: tuple[Slice, ...] = ()
     slice_lists: tuple[str, ...] = ()
     """The objects that list further slices of this entry."""
+    earlier_points: tuple[EarlierPoint, ...] = ()
+    """Oldest first."""
+    selection: TopicSelection = TopicSelection()
     point: Point | None = None
     logs: tuple[LogCopy, ...] = ()
     """All partitions that are being copied, so that ``create`` needs only the newest entry."""
     next_log_id: int = 0
     newest_moment_ms: int = 0
     """The moment of the newest restore point up to this entry. Moments rise with the numbers of their entries."""
+
+
+class Encrypted(Struct, frozen=True, kw_only=True):
+    """What is stored for an entry or a slice list of an encrypted backup."""
+
+    version: Literal[2]
+    key_id: str
+    ciphertext: bytes
+
+
+class WrappedKey(Struct, frozen=True, kw_only=True):
+    version: Literal[2]
+    key_id: str
+    salt: bytes
+    scrypt_cost: Annotated[int, Meta(ge=1, le=20)]
+    """The binary logarithm of scrypt's N."""
+    ciphertext: bytes
 
 
 def entry_name(number: int) -> str:
@@ -194,6 +248,10 @@ def chunk_name(chunk: str) -> str:
 
 def slice_list_name(slice_list: str) -> str:
     return f"{SLICE_LISTS}/{slice_list}.json"
+
+
+def key_name(unique: bytes) -> str:
+    return f"{KEYS}/{unique.hex()}.json"
 
 
 def part_id(number: int, unique: bytes) -> str:

@@ -114,12 +114,12 @@ async def _write_base(store: BackupStore, plan: PrunePlan, needed_chunks: set[st
     slices = _needed_slices(plan.journal, plan.base)
     while some := tuple(islice(slices, SLICES_PER_LIST)):
         needed_chunks.update(log_slice.chunk for log_slice in some)
-        data = encode_document(SliceList(slices=some))
+        listed = SliceList(slices=some)
         # Named by its content, so that a repeated prune leaves no second copy.
-        slice_lists.append(part_id(plan.base, blake2b(data, digest_size=8).digest()))
-        await store.put(slice_list_name(slice_lists[-1]), data)
+        slice_lists.append(part_id(plan.base, blake2b(encode_document(listed), digest_size=8).digest()))
+        await store.put_document(slice_list_name(slice_lists[-1]), listed)
     base = replace(await store.read_entry(plan.base), is_base=True, slices=(), slice_lists=tuple(slice_lists))
-    await store.put(entry_name(plan.base), encode_document(base))
+    await store.put_document(entry_name(plan.base), base)
 
 
 def _needed_slices(journal: Journal, base: int) -> Iterator[Slice]:

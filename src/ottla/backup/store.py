@@ -1,24 +1,25 @@
 """Reads and writes the objects of a backup (``layout``) in a bucket or a directory.
 
-Whatever is read has passed its checksum. Retriable errors are retried; all others become a ``BackupError``.
+Whatever is read has passed its checksum, and in an encrypted backup its authentication.
 """
 
-import asyncio
 import re
-from collections.abc import AsyncGenerator, Awaitable, Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, nullcontext
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import TYPE_CHECKING, Final, NoReturn
 from urllib.parse import unquote, urlsplit
 
 from msgspec import Struct
 
 from ottla.backup import directory
-from ottla.backup.errors import BackupError, DamageError, UnavailableError
+from ottla.backup.errors import BackupError, DamageError
 from ottla.backup.journal import Journal
 from ottla.backup.layout import (
     JOURNAL,
+    KEYS,
     VERSION,
+    Encrypted,
     Entry,
     Slice,
     SliceList,
@@ -28,33 +29,32 @@ from ottla.backup.layout import (
     slice_list_name,
 )
 from ottla.backup.read_ahead import read_ahead
+from ottla.backup.requests import Requests
 from ottla.records.crc import crc32c
 from ottla.records.documents import DocumentT, decode_document, encode_document
-from ottla.runtime.backoff import Backoff
 from ottla.runtime.buckets.bucket import AsyncBucket
 from ottla.runtime.buckets.urls import open_bucket
-from ottla.runtime.object_store import (
-    NotImplementedByStoreError,
-    ObjectChangedError,
-    ObjectNotFoundError,
-    ObjectStoreError,
-)
 
-ATTEMPTS: Final = 8
-"""How often each request is tried, in addition to the retries of the bucket's client."""
+if TYPE_CHECKING:
+    from ottla.backup.keys import Keys
+
 READS_IN_FLIGHT: Final = 4
 RANGE_BYTES_MAX: Final = 8 * 1024 * 1024
 GAP_BYTES_MAX: Final = 256 * 1024
 """Downloading this much between two slices is quicker than another request."""
 _MISTYPED_URL: Final = re.compile(r"(s3|gs|az|file)(:(?!//)|//)", re.IGNORECASE)
 
-T = TypeVar("T")
 
+def open_store(
+    url_or_directory: str, endpoint: str = "", options: Mapping[str, str] | None = None, *, key: bytes | None = None
+) -> "BackupStore":
+    """Return the backup at a URL or in a directory. Nothing is read or created yet. Raises ``ValueError``.
 
-def open_store(url_or_directory: str, endpoint: str = "", options: Mapping[str, str] | None = None) -> "BackupStore":
-    """Return the backup at a URL or in a directory. Nothing is read or created yet. Raises ``ValueError``."""
+    With ``key``, a new backup is encrypted. The first read raises ``BackupError`` if it does not fit an existing one.
+    """
     names = {name.replace(".", "_"): value for name, value in (options or {}).items()}
-    return BackupStore(open_bucket(location_url(url_or_directory), endpoint, names, files=directory.PrivateFiles()))
+    bucket = open_bucket(location_url(url_or_directory), endpoint, names, files=directory.PrivateFiles())
+    return BackupStore(bucket, key)
 
 
 def location_url(url_or_directory: str) -> str:
@@ -70,11 +70,11 @@ def location_url(url_or_directory: str) -> str:
 
 
 class BackupStore:
-    def __init__(self, bucket: AsyncBucket) -> None:
+    def __init__(self, bucket: AsyncBucket, key: bytes | None = None) -> None:
         self.url = bucket.url
-        self.refuses_conditions = False
-        """True once the store has refused a conditional put, as Backblaze B2 does."""
         self._bucket = bucket
+        self._requests = Requests(bucket)
+        self._keys = None if key is None else _keys(self._requests, key)
         self._journals: list[Journal] = []
         parts = urlsplit(self.url)
         self._root = Path(unquote(parts.path)) if parts.scheme == "file" else None
@@ -92,7 +92,7 @@ class BackupStore:
         """
         numbers = await self.entry_numbers()
         while True:
-            journal = await self._read_entries(numbers)
+            journal = await self._read_entries(self._existing(numbers))
             if not journal.damaged_entries:
                 return journal
             # A prune may have deleted entries after the listing.
@@ -121,7 +121,14 @@ class BackupStore:
         end = adjacent[-1].position + adjacent[-1].size
         if start == end:
             return memoryview(b"")
-        return await self._get(chunk_name(adjacent[0].chunk), (start, end))
+        name = chunk_name(adjacent[0].chunk)
+        if self._keys is None:
+            return await self._requests.get(name, (start, end))
+        key = self._keys.data_key
+        try:
+            return key.decrypt(name, await self._requests.get(name, key.stored_span(start, end)), start)
+        except ValueError as error:
+            raise DamageError(f"{self.url}/{name} is damaged: {error}") from None
 
     def checked(self, log_slice: Slice, data: memoryview, data_position: int) -> memoryview:
         """Return a slice's part of ``data``, which begins at that position of the chunk. Raises ``DamageError``."""
@@ -146,42 +153,45 @@ class BackupStore:
         return entry
 
     async def append_entry(self, entry: Entry) -> bool:
-        """Write the entry after the newest one. Return False if another writer has used its number."""
+        """Write the entry after the newest one. Return False if another writer has used its number, or the one before.
+
+        A conditional put decides that. Where there is none, the reads around it leave only the time of one request.
+        """
+        if entry.previous_id and not await self._has_entry(entry.number - 1, entry.previous_id):
+            return False
         name = entry_name(entry.number)
-        data = encode_document(entry)
-        try:
-            await self._retry(lambda: self._create(name, data), expected=ObjectChangedError)
-        except ObjectChangedError:
-            # An attempt whose response was lost may have written it.
-            try:
-                if await self._get(name) != data:
-                    return False
-            except DamageError:
-                return False
+        await self._requests.create(name, await self._encoded(name, entry))
         # The number is also free if another writer has used it, and a prune has deleted that entry.
-        return max(await self.entry_numbers(), default=entry.number) == entry.number
+        is_newest = max(await self.entry_numbers(), default=entry.number) == entry.number
+        return is_newest and await self._has_entry(entry.number, entry.entry_id)
+
+    @property
+    def refuses_conditions(self) -> bool:
+        return self._requests.refuses_conditions
 
     async def honours_conditions(self, entry: Entry) -> bool:
         """Return True if the store refuses to create an entry again that has just been written."""
-        if self.refuses_conditions:
-            return False
-        data = encode_document(entry)
-        try:
-            await self._retry(
-                lambda: self._bucket.create_async(entry_name(entry.number), data), expected=ObjectChangedError
-            )
-        except ObjectChangedError:
-            return True
-        return False
+        name = entry_name(entry.number)
+        return await self._requests.refuses_to_replace(name, await self._encoded(name, entry))
 
-    async def put(self, name: str, data: bytes) -> None:
-        await self._retry(lambda: self._bucket.put_async(name, data))
+    async def put_chunk(self, chunk: str, data: bytes) -> None:
+        name = chunk_name(chunk)
+        await self._requests.put(name, data if self._keys is None else self._keys.data_key.encrypt(name, data))
+
+    async def put_document(self, name: str, document: Entry | SliceList) -> None:
+        await self._requests.put(name, await self._encoded(name, document))
 
     async def names(self, prefix: str) -> Sequence[str]:
-        return await self._retry(lambda: self._bucket.list_async(prefix))
+        return await self._requests.names(prefix)
 
     async def delete(self, name: str) -> None:
-        await self._retry(lambda: self._bucket.delete_async([name]))
+        await self._requests.delete(name)
+
+    async def change_key(self, key: bytes) -> None:
+        """Let only this key open the backup from now on. Raises ``BackupError``."""
+        assert self._keys is not None
+        await self.read_entry(self._existing(await self.entry_numbers())[-1])
+        await self._keys.change(key)
 
     def pruning(self) -> AbstractContextManager[None]:
         """Return the context in which an entry may be replaced."""
@@ -191,28 +201,23 @@ class BackupStore:
         """Return names that ``names`` leaves out, but which occupy space until they are deleted."""
         return () if self._root is None else directory.interrupted_puts(self._root)
 
-    async def _create(self, name: str, data: bytes) -> None:
-        """Put an object unless it exists. Without conditional puts, that only detects a writer that was earlier."""
-        if not self.refuses_conditions:
-            try:
-                await self._bucket.create_async(name, data)
-            except NotImplementedByStoreError:
-                self.refuses_conditions = True
-            else:
-                return
+    async def _has_entry(self, number: int, entry_id: str) -> bool:
         try:
-            await self._bucket.get_async(name)
-        except ObjectNotFoundError:
-            await self._bucket.put_async(name, data)
-        else:
-            raise ObjectChangedError(f"{name} exists already")
+            # A prune of 0.4.0 writes a base without its id.
+            return (await self.read_entry(number)).entry_id in (entry_id, "")
+        except DamageError:
+            return False
+
+    def _existing(self, numbers: Sequence[int]) -> Sequence[int]:
+        if not numbers:
+            raise BackupError(f"there is no backup at {self.url}", "check the location, or run `ottla backup create`.")
+        return numbers
 
     async def _read_entries(self, numbers: Sequence[int]) -> Journal:
         """Read from the newest entry back to a base."""
-        if not numbers:
-            raise BackupError(f"there is no backup at {self.url}", "check the location, or run `ottla backup create`.")
         journal = None
         damaged: dict[int, DamageError] = {}
+        successor: Entry | None = None
         # If the oldest entry is not a base, the one before it is reported as missing.
         newest_first = range(numbers[-1], max(numbers[0] - 2, 0), -1)
         async with aclosing(read_ahead(newest_first, self._entry_or_damage, READS_IN_FLIGHT)) as entries:
@@ -225,9 +230,11 @@ class BackupStore:
                     journal = Journal(self.url, entry)
                     self._journals.append(journal)
                 try:
+                    self._check_continued(entry, successor)
                     await self._add_entry(journal, entry)
                 except DamageError as error:
                     damaged[number] = error
+                successor = entry
                 if entry.is_base:
                     break
         if journal is None:
@@ -241,6 +248,12 @@ class BackupStore:
         except DamageError as error:
             return error
 
+    def _check_continued(self, entry: Entry, successor: Entry | None) -> None:
+        if successor is None or successor.number != entry.number + 1:
+            return
+        if entry.entry_id and successor.previous_id and entry.entry_id != successor.previous_id:
+            raise DamageError(f"{self.url}/{entry_name(entry.number)} was replaced by another `ottla backup create`")
+
     async def _add_entry(self, journal: Journal, entry: Entry) -> None:
         if entry.cluster_id != journal.cluster_id:
             clusters = f"cluster {entry.cluster_id}, not of {journal.cluster_id}"
@@ -253,42 +266,54 @@ class BackupStore:
             size += sum(log_slice.size for log_slice in listed.slices)
         journal.add_older_entry(entry, size)
 
+    async def _encoded(self, name: str, document: Entry | SliceList) -> bytes:
+        data = encode_document(document)
+        if self._keys is None:
+            return data
+        await self._keys.store_if_new()
+        key = self._keys.data_key
+        return encode_document(Encrypted(version=2, key_id=key.key_id, ciphertext=key.encrypt(name, data)))
+
     async def _read_document(self, name: str, kind: type[DocumentT]) -> DocumentT:
-        data = await self._get(name)
+        data = await self._requests.get(name)
         try:
-            version = decode_document(data, _Versioned).version
-            if version == VERSION:
-                return decode_document(data, kind)
+            header = self._header(name, data)
+            if header.key_id is not None:
+                data = await self._decrypted(name, decode_document(data, Encrypted))
+                self._header(name, data)
+            elif self._keys is not None:
+                await self._refuse_plaintext()
+            return decode_document(data, kind)
         except ValueError as error:
             raise DamageError(f"{self.url}/{name} is damaged: {error}") from None
-        raise BackupError(f"{self.url}/{name} has version {version}; this release reads {VERSION}", "upgrade Ottla.")
 
-    async def _get(self, name: str, span: tuple[int, int] | None = None) -> memoryview:
-        try:
-            return await self._retry(lambda: self._bucket.get_async(name, span), expected=ObjectNotFoundError)
-        except ObjectNotFoundError:
-            raise DamageError(f"{self.url}/{name} is missing: it was pruned or deleted") from None
+    def _header(self, name: str, data: memoryview) -> "_Header":
+        header = decode_document(data, _Header)
+        if header.version > VERSION:
+            reason = f"{self.url}/{name} has version {header.version}; this release reads up to {VERSION}"
+            raise BackupError(reason, "upgrade Ottla.")
+        return header
 
-    async def _retry(self, request: Callable[[], Awaitable[T]], *, expected: type[Exception] | None = None) -> T:
-        backoff = Backoff(0.05, 2.0)
-        attempts = 0
-        while True:
-            attempts += 1
-            try:
-                return await request()
-            except ObjectStoreError as error:
-                if type(error) is expected:
-                    raise
-                if not error.retriable:
-                    raise BackupError(str(error), self._fix_of_refusal()) from None
-                if attempts == ATTEMPTS:
-                    raise UnavailableError(str(error), "check the object store and --endpoint.") from None
-            await asyncio.sleep(backoff.next_seconds())
+    async def _decrypted(self, name: str, document: Encrypted) -> memoryview:
+        if self._keys is None:
+            raise BackupError(f"{self.url} is encrypted", "give its key with --key-file or --key-config.")
+        await self._keys.load(document.key_id)
+        return self._keys.data_key.decrypt(name, document.ciphertext)
 
-    def _fix_of_refusal(self) -> str:
-        if self._root is not None:
-            return "check the directory's permissions and free space."
-        return "check that the bucket exists, and this machine's credentials (environment variables or --store-option)."
+    async def _refuse_plaintext(self) -> NoReturn:
+        """With a key, only what was written with it is trusted."""
+        if await self.names(KEYS):
+            raise ValueError("it is not encrypted")
+        fix = "leave the key out, or choose a new location for an encrypted backup."
+        raise BackupError(f"{self.url} is not encrypted, but a key was given", fix)
+
+
+def _keys(requests: Requests, key: bytes) -> "Keys":
+    try:
+        from ottla.backup.keys import Keys  # noqa: PLC0415 - needs an extra
+    except ImportError as error:
+        raise ValueError(str(error)) from None
+    return Keys(requests, key)
 
 
 def neighbours(slices: Iterable[Slice]) -> Iterator[list[Slice]]:
@@ -310,5 +335,6 @@ def _extends(group: Sequence[Slice], log_slice: Slice) -> bool:
     return log_slice.chunk == last.chunk and 0 <= gap <= GAP_BYTES_MAX and size <= RANGE_BYTES_MAX
 
 
-class _Versioned(Struct, frozen=True):
+class _Header(Struct, frozen=True):
     version: int
+    key_id: str | None = None

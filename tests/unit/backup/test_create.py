@@ -14,6 +14,7 @@ from harness.clocks import Stopwatch
 from harness.credentials import jaas
 from harness.secured import AUTHORIZER
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
+from ottla.backup import requests
 from ottla.backup import store as store_module
 from ottla.backup.create import copies, points, writer
 from ottla.backup.create.announcement import Announcer
@@ -358,7 +359,7 @@ async def test_a_bucket_outage_does_not_end_a_following_backup(tmp_path: Path, m
 
     async with backed_up(tmp_path) as (cluster, backup), backup.creator() as creator:
         await cluster.fill(0, 2)
-        monkeypatch.setattr(store_module, "ATTEMPTS", 2)
+        monkeypatch.setattr(requests, "ATTEMPTS", 2)
         monkeypatch.setattr(DirectoryBucket, "put_async", fail)
         async with aclosing(creator.follow(0.01)) as made:
             assert isinstance(await anext(made), UnavailableError)
@@ -388,9 +389,9 @@ async def test_a_store_that_refuses_conditions_is_written_without_them(
         assert (await backup.values(point, TOPIC))[-1] == value_of(1)
         assert "refuses conditional puts" in backup.report.warnings[0]
         with backup.store() as store:
-            rival = Entry(number=1, cluster_id="rival")
+            rival = Entry(number=2, entry_id="rival", cluster_id="rival")
             assert not await store.append_entry(rival)
-            assert await store.read_entry(1) != rival
+            assert await store.read_entry(2) != rival
 
 
 async def test_another_cluster_and_a_clock_that_is_behind_are_refused(tmp_path: Path) -> None:

@@ -43,7 +43,7 @@ async def fill(store: BackupStore) -> None:
     for number in range(1, POINTS + 1):
         slices = []
         for log_id in (0, 1):
-            await store.put(chunk(number, log_id), b"data")
+            await store.put_chunk(chunk(number, log_id).removeprefix("chunks/"), b"data")
             place = {"chunk": chunk(number, log_id).removeprefix("chunks/"), "position": 0, "size": 4}
             slices.append(
                 Slice(log_id=log_id, start_offset=number - 1, end_offset=number, crc32c=crc32c(b"data"), **place)
@@ -102,9 +102,9 @@ async def test_a_prune_can_be_killed_at_any_request(tmp_path: Path, monkeypatch:
     class Killed(BackupStore):
         requests_left = 0
 
-        async def put(self, name: str, data: bytes) -> None:
+        async def put_document(self, name: str, document: Any) -> None:
             self.count()
-            await super().put(name, data)
+            await super().put_document(name, document)
 
         async def delete(self, name: str) -> None:
             self.count()

@@ -62,7 +62,7 @@ async def test_slices_must_cover_a_range(store: BackupStore) -> None:
 
 async def test_neighbouring_slices_are_read_together_and_checked(store: BackupStore, tmp_path: Path) -> None:
     slices = [piece(0, 1, b"abc"), piece(1, 2, b"fg", 5), piece(2, 3, b"de", 3)]
-    await store.put("chunks/c", b"abcdefg")
+    await store.put_chunk("c", b"abcdefg")
     assert list(neighbours(slices)) == [slices[:2], slices[2:]]
     assert [bytes(data) async for _, data in store.read_slices(slices)] == [b"abc", b"fg", b"de"]
     (tmp_path / "chunks/c").write_bytes(b"abXdef")
@@ -85,17 +85,18 @@ async def test_a_missing_entry_is_named(store: BackupStore, lost: int) -> None:
     assert list((await store.read_journal(skip_damaged=True)).damaged_entries) == [lost]
 
 
-async def test_an_entry_of_a_later_release_is_not_called_damaged(store: BackupStore) -> None:
+async def test_an_entry_of_a_later_release_is_not_called_damaged(store: BackupStore, tmp_path: Path) -> None:
     class Later(Struct):
-        version: int = 2
+        version: int = 3
 
-    await store.put(entry_name(1), encode_document(Later()))
-    with pytest.raises(BackupError, match="has version 2; this release reads 1"):
+    (tmp_path / "journal").mkdir()
+    (tmp_path / entry_name(1)).write_bytes(encode_document(Later()))
+    with pytest.raises(BackupError, match="has version 3; this release reads up to 2"):
         await store.read_journal(skip_damaged=True)
 
 
 async def test_one_writer_gets_each_number(store: BackupStore, tmp_path: Path) -> None:
-    rivals = [replace(entry(1), next_log_id=writer) for writer in range(8)]
+    rivals = [replace(entry(1), entry_id=str(writer)) for writer in range(8)]
     outcomes = await asyncio.gather(*map(store.append_entry, rivals))
     assert outcomes.count(True) == 1
     winner = rivals[outcomes.index(True)]

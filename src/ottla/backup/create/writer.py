@@ -15,7 +15,7 @@ from msgspec import Struct
 
 from ottla.backup.create.batches import Batches
 from ottla.backup.create.copies import Copies
-from ottla.backup.layout import Entry, LogCopy, Point, Slice, chunk_name, part_id
+from ottla.backup.layout import Entry, LogCopy, Point, Slice, part_id
 from ottla.backup.store import BackupStore
 from ottla.records.crc import crc32c
 from ottla.runtime.supervisor import Supervisor
@@ -55,6 +55,7 @@ class Writer:
         self._store = store
         self._cluster_id = cluster_id
         self._number = 1 if newest is None else newest.number + 1
+        self._previous_id = "" if newest is None else newest.entry_id
         self._chunks: dict[str, _OpenChunk] = {}
         """The open chunk for each ``TopicSettings.retention``."""
         self._chunk_count = 0
@@ -108,6 +109,8 @@ class Writer:
         await self._wait_for_uploads(0)
         entry = Entry(
             number=self._number,
+            entry_id=secrets.token_hex(8),
+            previous_id=self._previous_id,
             cluster_id=self._cluster_id,
             is_base=self._number == 1,
             slices=tuple(self._slices),
@@ -121,6 +124,7 @@ class Writer:
         self.newest_moment_ms = entry.newest_moment_ms
         self.newest_point = point or self.newest_point
         self._number += 1
+        self._previous_id = entry.entry_id
         self._chunk_count = 0
         self._slices.clear()
         self._unsaved_since = None
@@ -151,7 +155,7 @@ class Writer:
             position += open_slice.size
         if chunk.size:
             data = b"".join([part for open_slice in chunk.slices.values() for part in open_slice.parts])
-            self._uploads.add(self._supervisor.spawn(self._store.put(chunk_name(name), data), "upload"))
+            self._uploads.add(self._supervisor.spawn(self._store.put_chunk(name, data), "upload"))
 
     async def _wait_for_uploads(self, remaining: int) -> None:
         while True:

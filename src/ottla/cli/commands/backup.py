@@ -1,4 +1,4 @@
-"""`ottla backup`: create, list, verify, prune, forget, restore."""
+"""`ottla backup`: create, list, verify, prune, change-key, forget, restore."""
 
 import functools
 import time
@@ -46,19 +46,36 @@ class Location(Struct, frozen=True, kw_only=True):
     url: str
     endpoint: str
     options: dict[str, str]
+    key_file: str | None = None
+    key_config: str | None = None
 
     def open(self) -> "closing[BackupStore]":
         """Return the store, for a ``with`` statement. Raises ``click.UsageError``."""
         from ottla.backup.store import open_store
 
+        key = _key("--key", self.key_file, self.key_config)
         try:
-            return closing(open_store(self.url, self.endpoint, self.options))
+            return closing(open_store(self.url, self.endpoint, self.options, key=key))
         except ValueError as error:
             raise click.UsageError(str(error)) from None
 
 
+def _key(option: str, file: str | None, config: str | None) -> bytes | None:
+    """Return the key of the options that begin with ``option``. Raises ``click.UsageError``."""
+    from ottla.backup.user_key import key_from_config, key_from_file
+
+    if file is not None and config is not None:
+        raise click.UsageError(f"give only one of {option}-file and {option}-config")
+    try:
+        if file is not None:
+            return key_from_file(file)
+        return None if config is None else key_from_config(config)
+    except ValueError as error:
+        raise click.UsageError(f"{option}-{'config' if file is None else 'file'}: {error}") from None
+
+
 def store_options(function: CommandT) -> CommandT:
-    """``URL``, ``--endpoint`` and ``--store-option``: the parameter ``location`` of the command."""
+    """``URL``, and the options for its store and its key: the parameter ``location`` of the command."""
 
     @click.argument("url")
     @click.option("--endpoint", metavar="URL", help="The object store's address, if it is not the provider's own.")
@@ -70,9 +87,24 @@ def store_options(function: CommandT) -> CommandT:
         callback=key_values,
         help="Credentials, region or encryption, like the broker's rsm.config.K; repeatable.",
     )
+    @click.option("--key-file", metavar="FILE", help="The key of an encrypted backup. With it, a new one is encrypted.")
+    @click.option(
+        "--key-config",
+        metavar="FILE",
+        help="Instead of --key-file: a properties file whose encryption.key refers to one of its config.providers.",
+    )
     @functools.wraps(function)
-    def located(*, url: str, endpoint: str | None, options: dict[str, str], **others: Any) -> Any:
-        return function(location=Location(url=url, endpoint=endpoint or "", options=options), **others)
+    def located(
+        *,
+        url: str,
+        endpoint: str | None,
+        options: dict[str, str],
+        key_file: str | None,
+        key_config: str | None,
+        **others: Any,
+    ) -> Any:
+        location = Location(url=url, endpoint=endpoint or "", options=options, key_file=key_file, key_config=key_config)
+        return function(location=location, **others)
 
     return located  # type: ignore[return-value]
 
@@ -210,6 +242,22 @@ def prune(*, location: Location, keep: int | None, age_ms: int | None, dry_run: 
         confirm("Remove these restore points?", [prune_preview(plan)], yes=yes or not plan.removed_moments)
         chunks = run_client(pruning.prune(store, plan))
     say(f"removed {count_text(len(plan.removed_moments), 'restore point')} and {count_text(chunks, 'chunk')}")
+
+
+@command.command(name="change-key")
+@store_options
+@click.option("--new-key-file", metavar="FILE", help="The key that opens the backup from now on.")
+@click.option("--new-key-config", metavar="FILE", help="Instead of --new-key-file: a file like that of --key-config.")
+def change_key(*, location: Location, new_key_file: str | None, new_key_config: str | None) -> None:
+    """Replace the key of the encrypted backup at URL. The records are not encrypted again."""
+    if location.key_file is None and location.key_config is None:
+        raise click.UsageError("give the present key with --key-file or --key-config")
+    new_key = _key("--new-key", new_key_file, new_key_config)
+    if new_key is None:
+        raise click.UsageError("give the new key with --new-key-file or --new-key-config")
+    with location.open() as store:
+        run_client(store.change_key(new_key))
+    say(f"only the new key opens {store.url} now")
 
 
 @command.command()
