@@ -1,5 +1,5 @@
-"""The periodic work of a broker: checkpoints, retention, forgetting idle producers, closing overdue connections,
-removing followers that lag from the ISR.
+"""The periodic work of a broker: checkpoints, retention, forgetting idle producers and the positions of old batches,
+closing overdue connections, removing followers that lag from the ISR.
 
 Each task runs in a loop of its own. A run that fails is logged and repeated at the next interval: a full disk must not
 end retention, which makes room. Blocking work is done in threads.
@@ -29,6 +29,8 @@ log = get_logger(__name__)
 
 OVERDUE_CHECK_MS = 2_000
 PURGE_INTERVAL_MS = 5_000
+TAIL_INTERVAL_MS = 60_000
+TAIL_BATCHES_KEPT = 8
 FOREVER_MS = 2**63 - 1
 """Stands for "never", as in Kafka. It is the default of log.flush.scheduler.interval.ms."""
 
@@ -58,6 +60,7 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             ("retention", config.retention_check_interval_ms, self.retain),
             ("purge", PURGE_INTERVAL_MS, self.purge),
             ("producers", config.producer_id_expiration_check_interval_ms, self.expire_producers),
+            ("batch positions", TAIL_INTERVAL_MS, self.shorten_tails),
             ("connections", OVERDUE_CHECK_MS, self.drop_overdue),
             ("followers", max(1, self.lag_time_ms_max // 2), self.check_followers),
         ]
@@ -121,6 +124,14 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             if partition.is_leader and partition.log.producers.late_transaction(now_ms, self.transaction_ms_max):
                 # A coordinator ends its transactions sooner, so none knows this one. An administrator can end it.
                 log.warning("a transaction hangs", partition=partition.topic_partition)
+
+    async def shorten_tails(self) -> None:
+        """Forget the positions of batches that consumers at the end of a log have passed.
+
+        Only a busy partition needs many. A quiet one would gather 80 kB of them over days.
+        """
+        async for partition in self.partitions.in_turns():
+            partition.log.active_segment.shorten_tail(TAIL_BATCHES_KEPT)
 
     async def check_followers(self) -> None:
         if self.jumps.happened_within(self.lag_time_ms_max):

@@ -188,7 +188,7 @@ class Segment:
         self.bytes_since_index_entry = since
         self.size = start + len(batches)
         if len(self._tail_positions) > TAIL_BATCHES_MAX:
-            self._shorten_tail()
+            self.shorten_tail(TAIL_BATCHES_MAX // 2)
 
     def _write_at_end(self, data: bytes | bytearray | memoryview) -> None:
         """Write ``data`` behind the batches. Raises ``OSError`` as ``append`` does."""
@@ -214,11 +214,13 @@ class Segment:
     def _note_fullness(self) -> None:
         self.indexes_full = self.offset_index.full or self.time_index.full
 
-    def _shorten_tail(self) -> None:
-        half = TAIL_BATCHES_MAX // 2
-        self._tail_floor = self._tail_last_offsets[half - 1] + 1
-        del self._tail_last_offsets[:half]
-        del self._tail_positions[:half]
+    def shorten_tail(self, batches: int) -> None:
+        """Keep the positions of only this many batches in memory. Earlier batches are found through the index."""
+        surplus = len(self._tail_positions) - batches
+        if surplus > 0:
+            self._tail_floor = self._tail_last_offsets[surplus - 1] + 1
+            del self._tail_last_offsets[:surplus]
+            del self._tail_positions[:surplus]
 
     def index_batch(self, position: int, header: BatchHeader) -> None:
         """Add a batch to the indexes that is in the file already. Used to rebuild the indexes."""

@@ -4,7 +4,7 @@ import asyncio
 
 from msgspec.structs import replace
 
-from ottla.broker.logs.housekeeping import Housekeeping
+from ottla.broker.logs.housekeeping import TAIL_BATCHES_KEPT, Housekeeping
 from ottla.config.broker import BrokerConfig
 from ottla.records.validate import Origin
 from ottla.replication.durability import FlushPolicy
@@ -43,6 +43,23 @@ def test_logs_are_flushed_when_flush_ms_has_passed(make_bench, one_led, make_bat
         flushed[0].flush()
         await duties.flush()
         assert len(flushed) == 1
+
+    asyncio.run(main())
+
+
+def test_a_quiet_partition_forgets_the_positions_of_old_batches_and_still_finds_them(make_bench, one_led, make_batch):
+    async def main():
+        bench = make_bench(FlushPolicy.NEVER)
+        bench.publish(orders=[one_led()])
+        partition = bench.partitions.get("orders", 0)
+        segment = partition.log.active_segment
+        for _ in range(3):
+            for _ in range(20):
+                partition.append(make_batch(b"a"), origin=Origin.CLIENT, required_acks=1, now_ms=bench.clock.now_ms())
+            await housekeeping(bench, []).shorten_tails()
+            assert len(segment._tail_positions) == TAIL_BATCHES_KEPT
+            stored = [position for position, _ in segment.headers()]
+            assert [segment.locate(offset).position for offset in range(partition.log.log_end_offset)] == stored
 
     asyncio.run(main())
 
