@@ -72,28 +72,29 @@ def test_a_join_finds_the_earlier_versions_of_its_table(
             FROM orders o LEFT JOIN prices p ON o.k = p.k;
         """,
     )
-    hour = 3_600_000
-    changes = [(b"tea", b"1", 0), (b"tea", b"2", hour), (b"jam", b"3", hour), (b"tea", b"4", hour + 20)]
-    changes.append((b"jam", None, hour + 30))
+    month = 30 * 86_400_000
+    changes: list[tuple[bytes, bytes | None, int]] = [(b"tea", b"1", 0), (b"milk", b"5", 20), (b"milk", b"late", 15)]
+    changes += [(b"tea", b"2", month), (b"jam", b"3", month), (b"tea", b"4", month + 20), (b"jam", None, month + 30)]
 
     async def main() -> None:
         await create(bootstrap, {prices.topic: 1, orders.topic: 1, f"{name}.out": 1})
-        await send(bootstrap, prices, changes)
-        await send(bootstrap, orders, [(b"tea", b"", -10), (b"tea", b"", 10)])
+        await send(bootstrap, prices, [(b"expired", b"0", -20), *changes])
+        await send(bootstrap, orders, [(b"tea", b"", -10), (b"tea", b"", 10), (b"milk", b"", 30)])
         async with Admin(bootstrap) as admin:
+            await admin.delete_records({prices: 1})
             async with running(app):
-                await wait_committed(admin, name, {prices: 5, orders: 2})
-            await send(bootstrap, prices, [(b"skipped", b"0", hour + 30)])
-            await send(bootstrap, orders, [(key, b"", hour + 10) for key in (b"skipped", b"tea", b"jam")])
-            await seek(admin, tool, name, {prices: 6, orders: 3})
+                await wait_committed(admin, name, {prices: 8, orders: 3})
+            await send(bootstrap, prices, [(b"skipped", b"0", month + 30)])
+            await send(bootstrap, orders, [(key, b"", month + 10) for key in (b"skipped", b"tea", b"jam")])
+            await seek(admin, tool, name, {prices: 9, orders: 4})
             async with running(app):
-                await wait_committed(admin, name, {orders: 5})
-            assert await read_values(bootstrap, f"{name}.out", 4) == [b"none", b"1", b"2", b"3"]
+                await wait_committed(admin, name, {orders: 6})
+            assert await read_values(bootstrap, f"{name}.out", 5) == [b"none", b"1", b"5", b"2", b"3"]
 
-            await seek(admin, tool, name, {prices: 0, orders: 0})
+            await seek(admin, tool, name, {prices: 1, orders: 0})
             async with running(app):
-                replayed = (await read_values(bootstrap, f"{name}.out", 9))[4:]
-            assert replayed == [b"none", b"1", b"none", b"2", b"3"]
+                replayed = (await read_values(bootstrap, f"{name}.out", 11))[5:]
+            assert replayed == [b"none", b"1", b"5", b"none", b"2", b"3"]
 
     run(main())
 

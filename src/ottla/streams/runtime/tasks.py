@@ -186,7 +186,7 @@ class AssignedTasks:
             {topic: found.offset for topic, found in offsets.items()},
         )
         processor_metadata = await self._handed_over(task_id, offsets.keys(), processor_metadata)
-        processor_metadata = await self._recovered(task_id, offsets.values(), processor_metadata)
+        processor_metadata = await self._recovered(task_id, offsets, processor_metadata)
         ordering = self.ordering.for_start(self._parts[task_id[0]], processor_metadata)
         # A seek may leave offsets without metadata. Only from offset 0 is everything written again, in order.
         has_progress = any(found.offset or found.metadata for found in offsets.values())
@@ -239,19 +239,31 @@ class AssignedTasks:
         return processor_metadata | self._keyed_inputs.metadata_for(topics)
 
     async def _recovered(
-        self, task_id: TaskId, offsets: Collection[OffsetAndMetadata], processor_metadata: dict[str, int]
+        self, task_id: TaskId, offsets: Mapping[str, OffsetAndMetadata], processor_metadata: dict[str, int]
     ) -> dict[str, int]:
         """Add what a task's stores tell about themselves, if its offsets have expired or another tool has set them."""
         stores = self.stores[task_id]
         for name in stores:
             processor_metadata |= self._restorer.recovered_metadata.pop(self._changelog(name, task_id), {})
-        foreign = [found for found in offsets if checkpoints.decode_subtopology(found.metadata) is None]
+        foreign = [found for found in offsets.values() if checkpoints.decode_subtopology(found.metadata) is None]
         if stores and (foreign or not offsets):
-            replays = not any(found.offset for found in offsets)
+            replays = await self._replays(task_id, offsets)
             recovered = await self._processing.call(partial(recover_histories, stores, replays=replays))
             for name, value in recovered.items():
                 processor_metadata[name] = max(value, processor_metadata.get(name, value))
         return processor_metadata
+
+    async def _replays(self, task_id: TaskId, offsets: Mapping[str, OffsetAndMetadata]) -> bool:
+        """Return True if a task reads all its inputs from their first record, as after a reset to the earliest."""
+        positions = {
+            TopicPartition(topic, task_id[1]): found.offset for topic, found in offsets.items() if found.offset
+        }
+        if not positions:
+            return True
+        if any(place.topic in self._repartitions for place in positions):
+            return False  # It starts at the committed offset because the processed records are deleted.
+        starts = await self._consumer.start_offsets(positions)
+        return all(offset <= starts[place] for place, offset in positions.items())
 
     def _check_state(self, task_id: TaskId, offsets: Mapping[str, OffsetAndMetadata]) -> None:
         empty = {name for name, store in self.stores[task_id].items() if store.backend.offset == 0}
