@@ -43,13 +43,16 @@ _VALUE: Final = struct.Struct(">q")
 _VALUE_MAX: Final = 2**63 - 1
 
 
-def pack_processor_metadata(processor_metadata: Mapping[str, int]) -> bytes:
+def pack_processor_metadata(processor_metadata: Mapping[str, int], *, checkpoints: int = 0) -> bytes:
+    """Return the entries, compressed if they would leave no room for this many checkpoints."""
     named = {name.encode(): value for name, value in processor_metadata.items() if name != STREAM_TIME}
     parts = [_HEAD.pack(_VERSION, processor_metadata.get(STREAM_TIME, _UNKNOWN_TIME)), _SIZE.pack(len(named))]
     for name, value in named.items():
         parts += _SIZE.pack(len(name)), name, _VALUE.pack(max(-_VALUE_MAX, min(value, _VALUE_MAX)))
     packed = b"".join(parts)
-    return packed if len(packed) <= PAYLOAD_BYTES_MAX else _COMPRESSED + zlib.compress(packed)
+    if len(packed) + checkpoints * CHECKPOINT.size <= PAYLOAD_BYTES_MAX:
+        return packed
+    return min(packed, _COMPRESSED + zlib.compress(packed), key=len)
 
 
 def unpack_processor_metadata(data: bytes) -> tuple[dict[str, int], bytes]:

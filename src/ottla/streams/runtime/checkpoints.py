@@ -73,7 +73,7 @@ def encode(
     ]
     if not entries and not processor_metadata and subtopology is None:
         return ""
-    packed = pack_processor_metadata(processor_metadata or {})
+    packed = pack_processor_metadata(processor_metadata or {}, checkpoints=len(entries))
     fitting = max(0, PAYLOAD_BYTES_MAX - len(packed)) // CHECKPOINT.size
     trailer = b"" if subtopology is None else SUBTOPOLOGY.pack(subtopology)
     return b64encode(packed + b"".join(entries[:fitting]) + trailer).decode()

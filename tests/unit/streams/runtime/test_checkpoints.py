@@ -109,6 +109,15 @@ def test_the_metadata_of_a_join_with_many_tables_fits_into_an_offset() -> None:
     assert decode_processor_metadata([metadata[:400], metadata[:4] + metadata[8:]]) == {}
 
 
+def test_processor_metadata_of_any_size_leaves_room_for_the_checkpoints() -> None:
+    topics = [f"topic{number}" for number in range(10)]
+    for count in range(0, 120, 3):
+        entries = {f"Join-{number}-order:event-time": 1_700_000_000_000 + number for number in range(count)}
+        metadata = encode(dict.fromkeys(topics, COMMITTED), entries)
+        assert decode_processor_metadata([metadata]) == entries
+        assert [decode(metadata, topic) for topic in topics] == [COMMITTED] * len(topics)
+
+
 def test_processor_metadata_has_the_format_of_kafka_streams() -> None:
     metadata = b64encode(b"\2" + (70).to_bytes(8) + b"\0\0\0\1\0\0\0\5sales" + (60).to_bytes(8)).decode()
     assert encode({}, {"sales": 60, "stream-time": 70}) == metadata
