@@ -135,6 +135,7 @@ class Engine:
         self._producer = Producer.from_config({"delivery.timeout.ms": INSERT_MS} | clients, dialect="java", linger_ms=0)
         self.queries: PersistentQueries
         self.switch = Switch(QUERY_PREFIX, self.catalog, self._switch_to)
+        self._supervisor: Supervisor | None = None
         self._started = AsyncExitStack()
 
     async def start(self) -> None:
@@ -155,7 +156,7 @@ class Engine:
             stack.push_async_callback(self.queries.stop)
             # Pull queries that arrive now must find the persistent queries, to wait for their state.
             await self.queries.reconcile(self.catalog)
-            supervisor = Supervisor()
+            supervisor = self._supervisor = Supervisor()
             supervisor.spawn(self._follow(), "queries that follow the command topic")
             supervisor.spawn(self._authors.watch(partial(authored_queries, self.catalog), self._revoke), "authors")
             supervisor.spawn(self.switch.run(self.cluster, self.queries), "switch of recomputations")
@@ -174,6 +175,8 @@ class Engine:
 
     def not_ready(self) -> str | None:
         """Return why statements cannot be executed, or None if they can."""
+        if self._supervisor is not None and self._supervisor.failure.done():
+            return f"a background task has failed: {self._supervisor.failure.result()!r}; restart the server"
         return self._driver.not_ready()
 
     async def catch_up(self, number: int) -> bool:

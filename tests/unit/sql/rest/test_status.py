@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import asyncio
+
 import pytest
 
 from harness.sql_api import call, entities
 from harness.sql_engine import OfflineEngine
+from ottla.runtime.supervisor import Supervisor
 
 SETUP = """CREATE TYPE name AS STRING;
 CREATE STREAM s (id INT KEY, user name) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
@@ -26,6 +29,18 @@ def test_a_server_that_is_not_ready_is_still_alive() -> None:
     engine.driver.not_ready = lambda: "it is reading the command topic"
     assert call(engine, "GET", "/chc/ready")[1]["error_code"] == 50302
     assert call(engine, "GET", "/chc/live") == (200, {})
+
+
+def test_a_server_whose_background_task_has_failed_is_not_ready() -> None:
+    async def fail(engine: OfflineEngine) -> None:
+        engine._supervisor = Supervisor(log_failure=False)
+        engine._supervisor.fail(KeyError("CTAS_T_1"))
+
+    engine = OfflineEngine()
+    asyncio.run(fail(engine))
+    _, body = call(engine, "GET", "/chc/ready")
+    assert body["error_code"] == 50302
+    assert "CTAS_T_1" in body["message"]
 
 
 def test_a_property_is_valid_if_set_accepts_it() -> None:
