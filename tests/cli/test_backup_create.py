@@ -136,6 +136,7 @@ def test_a_killed_run_is_resumed_and_followed_despite_failing_requests(
     [
         (("create", "b", "--interval", "1s"), 2, b"--interval needs --follow"),
         (("create", "ftp://host/b"), 2, b"is not a URL such as s3://bucket"),
+        (("create", "b", "--exclude-topic", "__consumer_offsets"), 2, b"cannot be excluded"),
         (("verify", "absent"), 1, b"there is no backup at"),
     ],
 )

@@ -48,9 +48,10 @@ class Backup:
         self.security = security
         self.report = Report()
         self.clock_ahead_ms = 0
+        self.key: bytes | None = None
 
     def store(self) -> closing[BackupStore]:
-        return closing(open_store(str(self.directory)))
+        return closing(open_store(str(self.directory), key=self.key))
 
     @asynccontextmanager
     async def creator(self, **options: Any) -> AsyncIterator[Creator]:

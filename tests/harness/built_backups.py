@@ -63,7 +63,8 @@ class BuiltLog:
 class BuiltBackup:
     """One restore point. The slices of all partitions alternate in small chunks."""
 
-    def __init__(self, directory: Path, seed: int = 0) -> None:
+    def __init__(self, directory: Path, seed: int = 0, key: bytes | None = None) -> None:
+        self.key = key
         self.directory = directory
         self.topic_ids: dict[str, Uuid] = {}
         self.logs: dict[str, list[BuiltLog]] = {}
@@ -95,7 +96,7 @@ class BuiltBackup:
         logs = [log for topic in self.logs.values() for log in topic]
         waiting = {log_id: self._pieces(log) for log_id, log in enumerate(logs) if log.end > log.start}
         slices = []
-        with closing(open_store(str(self.directory))) as store:
+        with closing(open_store(str(self.directory), key=self.key)) as store:
             number = 0
             while waiting:
                 number += 1
@@ -116,7 +117,7 @@ class BuiltBackup:
             )
 
     async def restore(self, data: Path, *, age_ms: int = 0, disk: Disk | None = None, **options: Any) -> Report:
-        with closing(open_store(str(self.directory))) as store:
+        with closing(open_store(str(self.directory), key=self.key)) as store:
             request = Request(data=str(data), **options)
             clock = ManualClock(MOMENT_MS + age_ms)
             restore = await prepare_restore(store, request, disk=disk or UnsyncedDisk(), clock=clock)

@@ -42,9 +42,12 @@ class Journal:
         self.newest = newest
         self.cluster_id = newest.cluster_id
         self.entries: list[EntrySummary] = []
-        """Oldest first."""
+        """Oldest first. Those before ``base`` stand only for their restore points."""
+        self.base = newest.number
+        """The number of the oldest entry whose slices count."""
         self.damaged_entries: dict[int, DamageError] = {}
         """The error of each damaged entry, by number. Empty unless the journal was read with ``skip_damaged``."""
+        self.is_closed = False
         self._database = sqlite3.connect("", check_same_thread=False)
         self._database.executescript(_SCHEMA)
 
@@ -118,6 +121,7 @@ class Journal:
         self.entries.insert(0, EntrySummary(entry.number, moment_ms, size))
 
     def close(self) -> None:
+        self.is_closed = True
         self._database.close()
 
     def _select(self, clauses: str, *parameters: int) -> Iterator[Slice]:

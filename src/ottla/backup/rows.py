@@ -18,6 +18,8 @@ class PointRow(Struct, frozen=True, kw_only=True):
     new_bytes: int
     """The bytes that were copied since the previous restore point."""
     omissions: tuple[str, ...]
+    excluded_topics: tuple[str, ...] = ()
+    offline_partitions: tuple[str, ...] = ()
 
 
 class PointVerdict(Struct, frozen=True, kw_only=True):
@@ -39,6 +41,8 @@ class Verdict(Struct, frozen=True, kw_only=True):
 
 
 def point_rows(journal: "Journal") -> list[PointRow]:
+    from ottla.backup.offline import offline_partitions  # noqa: PLC0415 - `--help` loads this module
+
     rows = []
     new_bytes = 0
     for entry in journal.entries:
@@ -55,6 +59,8 @@ def point_rows(journal: "Journal") -> list[PointRow]:
             offsets=sum(state.cut_offset - state.start_offset for state in partitions),
             new_bytes=new_bytes,
             omissions=point.omissions,
+            excluded_topics=point.excluded_topics,
+            offline_partitions=tuple(map(str, offline_partitions(point.topics))),
         )
         rows.append(row)
         new_bytes = 0

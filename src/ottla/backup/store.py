@@ -4,7 +4,8 @@ Whatever is read has passed its checksum, and in an encrypted backup its authent
 """
 
 import re
-from collections.abc import AsyncGenerator, Iterable, Iterator, Mapping, Sequence
+from bisect import bisect_left
+from collections.abc import AsyncGenerator, Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import AbstractContextManager, aclosing, nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Final, NoReturn
@@ -19,6 +20,7 @@ from ottla.backup.layout import (
     JOURNAL,
     KEYS,
     VERSION,
+    EarlierPoint,
     Encrypted,
     Entry,
     Slice,
@@ -42,7 +44,11 @@ READS_IN_FLIGHT: Final = 4
 RANGE_BYTES_MAX: Final = 8 * 1024 * 1024
 GAP_BYTES_MAX: Final = 256 * 1024
 """Downloading this much between two slices is quicker than another request."""
+POINTS_AROUND: Final = 3
+"""A restore uses no more points than this on each side of its moment."""
 _MISTYPED_URL: Final = re.compile(r"(s3|gs|az|file)(:(?!//)|//)", re.IGNORECASE)
+
+ChoosePoints = Callable[[Sequence[EarlierPoint]], Sequence[EarlierPoint]]
 
 
 def open_store(
@@ -86,23 +92,23 @@ class BackupStore:
         self._bucket.close()
 
     async def read_journal(self, *, skip_damaged: bool = False) -> Journal:
-        """Return all entries from the newest base on. Raises ``BackupError`` if there is no backup.
+        """Return all slices and restore points. Raises ``BackupError`` if there is no backup.
 
         With ``skip_damaged``, entries that are damaged or missing are listed in the journal instead of being raised.
         """
-        numbers = await self.entry_numbers()
-        while True:
-            journal = await self._read_entries(self._existing(numbers))
-            if not journal.damaged_entries:
-                return journal
-            # A prune may have deleted entries after the listing.
-            listed_again = await self.entry_numbers()
-            if set(numbers) <= set(listed_again):
-                break
-            numbers = listed_again
-        if not skip_damaged:
-            raise journal.damaged_entries[max(journal.damaged_entries)]
-        return journal
+        return await self._read_journal(lambda earlier: earlier, skip_damaged=skip_damaged)
+
+    async def read_journal_at(self, at_ms: int | None) -> Journal:
+        """Return what a restore of a moment needs; with None, of the newest point. Damage is listed in the journal.
+
+        Of the points that a prune has left before the base, it has only the nearest ones.
+        """
+
+        def nearest(earlier: Sequence[EarlierPoint]) -> Sequence[EarlierPoint]:
+            later = len(earlier) if at_ms is None else bisect_left(earlier, at_ms, key=lambda point: point.moment_ms)
+            return earlier[max(later - POINTS_AROUND, 0) : later + POINTS_AROUND]
+
+        return await self._read_journal(nearest, skip_damaged=True)
 
     async def read_slice(self, log_slice: Slice) -> memoryview:
         """Return the batches of a slice. Raises ``DamageError``."""
@@ -213,7 +219,22 @@ class BackupStore:
             raise BackupError(f"there is no backup at {self.url}", "check the location, or run `ottla backup create`.")
         return numbers
 
-    async def _read_entries(self, numbers: Sequence[int]) -> Journal:
+    async def _read_journal(self, choose: ChoosePoints, *, skip_damaged: bool) -> Journal:
+        numbers = await self.entry_numbers()
+        while True:
+            journal = await self._read_entries(self._existing(numbers), choose)
+            if not journal.damaged_entries:
+                return journal
+            # A prune may have deleted entries after the listing.
+            listed_again = await self.entry_numbers()
+            if set(numbers) <= set(listed_again):
+                break
+            numbers = listed_again
+        if not skip_damaged:
+            raise journal.damaged_entries[max(journal.damaged_entries)]
+        return journal
+
+    async def _read_entries(self, numbers: Sequence[int], choose: ChoosePoints) -> Journal:
         """Read from the newest entry back to a base."""
         journal = None
         damaged: dict[int, DamageError] = {}
@@ -228,19 +249,33 @@ class BackupStore:
                     continue
                 if journal is None:
                     journal = Journal(self.url, entry)
-                    self._journals.append(journal)
+                    self._journals = [journal, *(other for other in self._journals if not other.is_closed)]
                 try:
                     self._check_continued(entry, successor)
                     await self._add_entry(journal, entry)
                 except DamageError as error:
                     damaged[number] = error
                 successor = entry
+                journal.base = number
                 if entry.is_base:
+                    damaged |= await self._add_earlier_points(journal, choose(entry.earlier_points))
                     break
         if journal is None:
             raise damaged[numbers[-1]]
         journal.damaged_entries = damaged
         return journal
+
+    async def _add_earlier_points(self, journal: Journal, points: Sequence[EarlierPoint]) -> dict[int, DamageError]:
+        """Return the errors of the entries that cannot be added."""
+        sizes = {point.number: point.size for point in points}
+        damaged = {}
+        async with aclosing(read_ahead(reversed(sizes), self._entry_or_damage, READS_IN_FLIGHT)) as entries:
+            async for number, entry in entries:
+                if isinstance(entry, DamageError):
+                    damaged[number] = entry
+                else:
+                    journal.add_older_entry(entry, sizes[number])
+        return damaged
 
     async def _entry_or_damage(self, number: int) -> Entry | DamageError:
         try:
@@ -264,7 +299,7 @@ class BackupStore:
             listed = await self._read_document(slice_list_name(name), SliceList)
             journal.add_slices(entry.number, listed.slices)
             size += sum(log_slice.size for log_slice in listed.slices)
-        journal.add_older_entry(entry, size)
+        journal.add_older_entry(entry, size - sum(point.size for point in entry.earlier_points))
 
     async def _encoded(self, name: str, document: Entry | SliceList) -> bytes:
         data = encode_document(document)

@@ -49,18 +49,24 @@ class Coverage:
 
 async def verify(store: BackupStore, on_read: Callable[[int, int], None]) -> Verdict:
     """Read the whole backup. ``on_read`` gets the bytes of each request, and those of the backup."""
+    intact_chunks: set[str] = set()
     while True:
         # Before the journal, so that the chunks of a running `create` are for an entry that is read, or the next.
         newest_chunk = max((part_number(name) or 0 for name in await store.names(CHUNKS)), default=0)
         journal = await store.read_journal(skip_damaged=True)
-        verdict = await _verify(store, journal, newest_chunk, on_read)
+        verdict = await _verify(store, journal, newest_chunk, intact_chunks, on_read)
         if verdict.is_intact or not await _was_pruned(store, journal):
             return verdict
 
 
 async def _verify(
-    store: BackupStore, journal: Journal, newest_chunk: int, on_read: Callable[[int, int], None]
+    store: BackupStore,
+    journal: Journal,
+    newest_chunk: int,
+    intact_chunks: set[str],
+    on_read: Callable[[int, int], None],
 ) -> Verdict:
+    """Skip ``intact_chunks``, and add to them. Otherwise a follower that prunes often could outrun every pass."""
     damage = dict.fromkeys(str(error) for _, error in sorted(journal.damaged_entries.items()))
     newest_entry = max(journal.newest.number, *journal.damaged_entries, 0)
     if newest_chunk > newest_entry + 1:
@@ -74,13 +80,18 @@ async def _verify(
             return error
 
     damaged_slices: set[tuple[int, int]] = set()
-    async with aclosing(read_ahead(neighbours(journal.slices_by_chunk()), read, READS_IN_FLIGHT)) as ranges:
+    is_intact: dict[str, bool] = {}
+    unread = (log_slice for log_slice in journal.slices_by_chunk() if log_slice.chunk not in intact_chunks)
+    async with aclosing(read_ahead(neighbours(unread), read, READS_IN_FLIGHT)) as ranges:
         async for adjacent, data in ranges:
+            is_intact.setdefault(adjacent[0].chunk, True)
             for log_slice in adjacent:
                 if (fault := _fault(store, log_slice, data, adjacent[0].position)) is not None:
                     damage[fault] = None
+                    is_intact[log_slice.chunk] = False
                     damaged_slices.add((log_slice.log_id, log_slice.end_offset))
             on_read(sum(log_slice.size for log_slice in adjacent), total)
+    intact_chunks.update(chunk for chunk in is_intact if is_intact[chunk])
     coverage = Coverage(journal.slices_by_log(journal.newest.number), damaged_slices)
     points = tuple(
         PointVerdict(moment_ms=point.moment_ms, damaged_partitions=coverage.incomplete_partitions(point))
@@ -101,4 +112,4 @@ def _fault(store: BackupStore, log_slice: Slice, data: memoryview | DamageError,
 
 async def _was_pruned(store: BackupStore, journal: Journal) -> bool:
     """Return True if a prune has removed entries since the journal was read."""
-    return journal.entries[0].number not in await store.entry_numbers()
+    return not {entry.number for entry in journal.entries} <= set(await store.entry_numbers())

@@ -29,6 +29,8 @@ class BackupStatus(Struct, frozen=True, kw_only=True, omit_defaults=True):
     interval_ms: int | None = None
     """The interval of ``--follow``; None after a single run."""
     missed: MissedRecords | None = None
+    offline: str | None = None
+    """Some names of the partitions that were offline at the newest restore point."""
     failure: str | None = None
     """Why a later run has made no restore point."""
 

@@ -16,16 +16,20 @@ from harness.secured import AUTHORIZER
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
 from ottla.backup import requests
 from ottla.backup import store as store_module
-from ottla.backup.create import copies, points, writer
+from ottla.backup.create import copies, offline, points, writer
 from ottla.backup.create.announcement import Announcer
 from ottla.backup.create.copier import Copier
 from ottla.backup.create.points import PointMaker
 from ottla.backup.create.source import EARLIEST, Source
 from ottla.backup.errors import BackupError, UnavailableError
-from ottla.backup.layout import Entry, GroupOffset, Quota
+from ottla.backup.keep_rules import KeepRules
+from ottla.backup.layout import Entry, GroupOffset, Point, Quota, TopicSelection
+from ottla.backup.offline import offline_partitions
 from ottla.backup.prune import plan_prune, prune
+from ottla.backup.restore.run import Request, prepare_restore
 from ottla.backup.verify import verify
-from ottla.client import Acl, Admin, ConfigResource, Plain, Producer
+from ottla.client import Acl, Admin, ConfigResource, NewTopic, Plain, Producer
+from ottla.model import TopicPartition
 from ottla.model.backup_status import BackupStatus
 from ottla.net.peer import Peer
 from ottla.records.batch import iter_headers
@@ -33,6 +37,7 @@ from ottla.records.builder import build_batch
 from ottla.runtime.buckets.directory import DirectoryBucket
 from ottla.runtime.object_store import NotImplementedByStoreError, ObjectStoreError
 from ottla.wire.apis import ApiKey
+from ottla.wire.messages.metadata_request import MetadataRequest, MetadataRequestTopic
 
 pytestmark = pytest.mark.slow
 
@@ -79,6 +84,11 @@ async def compact(cluster: Tiered, removed_offset: int) -> None:
 async def is_removed(cluster: Tiered, offset: int) -> bool:
     _, first = next(iter_headers(bytes((await cluster.fetch(offset)).records), partial_tail=True))
     return first.base_offset > offset or not first.record_count
+
+
+def use_quick_keys(monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("cryptography")
+    monkeypatch.setattr("ottla.backup.encryption.SCRYPT_COST", 1)
 
 
 def once_after(monkeypatch: pytest.MonkeyPatch, owner: type, step: str, event: Callable[[], Awaitable[object]]) -> None:
@@ -177,6 +187,115 @@ async def test_a_new_leader_continues_the_copy_unless_its_election_was_unclean(t
         after = await backup.create()
         assert await backup.values(before, TOPIC) == [b"common", b"lost"]
         assert await backup.values(after, TOPIC) == [b"common", b"other", b"longer"]
+
+
+async def test_offline_partitions_keep_their_copies_and_catch_up(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Also encrypted, selected, pruned, and on a store that ignores conditions."""
+
+    async def has_leader(node_id: int) -> bool:
+        request = MetadataRequest(topics=[MetadataRequestTopic(name="lonely")])
+        answers = [await cluster.request(ApiKey.METADATA, request, 12, asked) for asked in cluster.nodes]
+        return all([found.leader_id for found in answer.topics[0].partitions] == [node_id] for answer in answers)
+
+    async def write(value: bytes) -> None:
+        await producer.begin_transaction()
+        for name in (TOPIC, "lonely", "debug"):
+            await producer.send(name, value)
+
+    async def restore(point: Point) -> tuple[str, ...]:
+        with backup.store() as store:
+            request = Request(data=str(tmp_path / str(point.moment_ms)), at_ms=point.moment_ms)
+            return (await (await prepare_restore(store, request)).run()).omissions
+
+    use_quick_keys(monkeypatch)
+    monkeypatch.setattr(DirectoryBucket, "create_async", DirectoryBucket.put_async)
+    monkeypatch.setattr(offline, "LEADER_SECONDS", 0)
+    async with backed_up(tmp_path, count=3, replicas=3) as (cluster, backup):
+        backup.key = b"key"
+        await cluster.admin.create_topics([NewTopic(name, assignment={0: [3]}) for name in ("lonely", "debug")])
+        producer = Producer(cluster.bootstrap, transactional_id="id")
+        async with producer:
+            await write(b"first")
+            await producer.commit_transaction()
+            await eventually(lambda: has_leader(3))
+            first = await backup.create(selection=TopicSelection(exclude=("deb*",)))
+            await write(b"second")
+            await producer.flush()
+            await cluster.admin.create_topics([NewTopic("unseen", assignment={0: [3]})])
+            await cluster.stop(3)
+            await eventually(lambda: has_leader(-1))
+            # It stays decided until the partitions are back.
+            await producer.commit_transaction()
+            await backup.create(is_full=True)
+            second = await backup.create()
+        with backup.store() as store:
+            await prune(store, await plan_prune(store, KeepRules(newest=1), 0))
+        assert await backup.values(second, TOPIC) == [b"first", b"second"]
+        assert state_of(second, TOPIC).cut_offset == 4, "the marker is below the cut"
+        assert await backup.values(second, "lonely") == [b"first"]
+        assert offline_partitions(second.topics) == {("lonely", 0): first.moment_ms, ("unseen", 0): 0}
+        told = " ".join(await restore(second))
+        assert "lonely-0. A transaction that wrote those records is restored without them." in told
+        assert "lack their records: unseen-0" in told
+        assert "(--exclude-topic 'deb*') leaves out 1 topic: debug." in told
+
+        await cluster.start(3)
+        await eventually(lambda: has_leader(3))
+        monkeypatch.setattr(offline, "LEADER_SECONDS", 60)
+        third = await backup.create()
+        assert await backup.values(third, "lonely") == [b"first", b"second"]
+        assert (third.missed, third.excluded_topics) == (None, ("debug",))
+        assert "lonely" not in " ".join(await restore(third))
+
+
+async def test_a_run_writes_nothing_with_a_key_that_does_not_fit(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_quick_keys(monkeypatch)
+    async with backed_up(tmp_path) as (cluster, backup):
+        for created, given, message in (
+            (b"a", b"b", "key is wrong"),
+            (b"a", None, "is encr"),
+            (None, b"a", "not encr"),
+        ):
+            backup.directory = tmp_path / message
+            backup.key = created
+            await backup.create()
+            await send(cluster, b"new")
+            before = sorted(backup.directory.rglob("*"))
+            backup.key = given
+            with pytest.raises(BackupError, match=message):
+                await backup.create(is_full=True)
+            assert sorted(backup.directory.rglob("*")) == before
+
+
+async def test_a_selection_lasts_until_a_run_changes_it(tmp_path: Path) -> None:
+    def names(point: Point) -> list[str]:
+        return [topic.name for topic in point.topics]
+
+    async with backed_up(tmp_path) as (cluster, backup):
+        for name in ("_schemas", "orders-debug", "other"):
+            await cluster.admin.create_topic(name, partitions=1)
+        await cluster.admin.alter_group_offsets("group", {PARTITION: 0})
+        with pytest.raises(BackupError, match="no topic is selected by --topic oders"):
+            await backup.create(selection=TopicSelection(include=("oders",)))
+        assert not backup.directory.exists()
+        await backup.create(selection=TopicSelection(include=("later", "orders*"), exclude=("*-debug", "_*")))
+        await cluster.admin.create_topic("orders-new", partitions=1)
+        async with Producer(cluster.bootstrap) as producer:
+            await producer.send("other", b"expired")
+        await cluster.admin.delete_records({TopicPartition("other", 0): 1})
+        point = await backup.create()
+        assert names(point) == ["__consumer_offsets", "_schemas", TOPIC, "orders-new"]
+        assert (point.excluded_topics, backup.report.warnings) == (("orders-debug", "other"), [])
+        assert point.omissions[0].startswith("No topic matches 'later'")
+        with backup.store() as store:
+            assert (await store.read_journal()).newest.version == 2, "a run of 0.4.0 would copy all topics"
+        point = await backup.create(selection=TopicSelection())
+        assert (len(names(point)), point.omissions, point.missed) == (6, (), None)
+        assert backup.report.warnings[0].endswith("--exclude-topic '_*' to --all-topics, also for later runs")
 
 
 async def test_records_that_were_deleted_before_their_copy_are_named(
@@ -415,7 +534,7 @@ async def test_another_create_and_a_prune_between_upload_and_entry_do_no_damage(
         for _ in range(rival_points):
             await Backup(backup.directory, cluster.bootstrap).create()
         with backup.store() as store:
-            assert await prune(store, await plan_prune(store, keep=1, before_ms=None)) == 1
+            assert await prune(store, await plan_prune(store, KeepRules(newest=1), 0)) == 1
 
     append_entry = store_module.BackupStore.append_entry
 
@@ -447,7 +566,7 @@ async def test_topics_with_different_retention_share_no_chunk(tmp_path: Path) ->
         await cluster.admin.delete_topics(["expiring"])
         await backup.create()
         with backup.store() as store:
-            await prune(store, await plan_prune(store, keep=1, before_ms=None))
+            await prune(store, await plan_prune(store, KeepRules(newest=1), 0))
         stored = b"".join(file.read_bytes() for file in (backup.directory / "chunks").iterdir())
         assert (b"kept" in stored, b"expired" in stored) == (True, False)
 

@@ -11,6 +11,7 @@ import pytest
 
 from ottla.backup import prune as prune_module
 from ottla.backup.errors import BackupError, DamageError
+from ottla.backup.keep_rules import KeepRules
 from ottla.backup.layout import Entry, PartitionState, Point, Slice, TopicState, chunk_name, entry_name, part_id
 from ottla.backup.prune import plan_prune, prune
 from ottla.backup.rows import Verdict
@@ -66,7 +67,7 @@ async def checked(store: BackupStore) -> Verdict:
 
 
 async def keep(store: BackupStore, points: int | None) -> None:
-    await prune(store, await plan_prune(store, keep=points, before_ms=None))
+    await prune(store, await plan_prune(store, KeepRules(newest=points), 0))
 
 
 @pytest.mark.parametrize(
@@ -77,7 +78,8 @@ async def test_a_point_stays_if_any_rule_keeps_it(
     store: BackupStore, points: int | None, before_ms: int | None, kept: int
 ) -> None:
     await fill(store)
-    await prune(store, await plan_prune(store, keep=points, before_ms=before_ms))
+    rules = KeepRules(newest=points, within_ms=None if before_ms is None else 9000 - before_ms)
+    await prune(store, await plan_prune(store, rules, now_ms=9000))
     verdict = await checked(store)
     assert verdict.is_intact
     assert [point.moment_ms for point in verdict.points] == [1000, 2000, 3000, 4000][-kept:]

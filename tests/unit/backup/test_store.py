@@ -16,6 +16,7 @@ from ottla.backup.store import BackupStore, neighbours, open_store
 from ottla.records.crc import crc32c
 from ottla.records.documents import encode_document
 from ottla.runtime.buckets.cloud import CloudBucket
+from ottla.runtime.buckets.directory import DirectoryBucket
 from ottla.runtime.object_store import NotImplementedByStoreError, StoreLocation
 
 
@@ -103,6 +104,31 @@ async def test_one_writer_gets_each_number(store: BackupStore, tmp_path: Path) -
     assert await store.read_entry(1) == winner
     assert await store.append_entry(winner), "a retry after a lost response"
     assert [file.stat().st_mode & 0o777 for file in (tmp_path / "journal").iterdir()] == [0o600]
+
+
+@pytest.mark.parametrize("conditions", ["ignored", "refused"])
+async def test_a_second_writer_is_noticed_without_conditional_puts(
+    store: BackupStore, monkeypatch: pytest.MonkeyPatch, conditions: str
+) -> None:
+    async def refuse(*_: object) -> None:
+        raise NotImplementedByStoreError("501 Not Implemented")
+
+    def written_by(writer: str, number: int) -> Entry:
+        return replace(entry(number), entry_id=f"{writer}{number}", previous_id=f"{writer}{number - 1}" * (number > 1))
+
+    monkeypatch.setattr(
+        DirectoryBucket, "create_async", refuse if conditions == "refused" else DirectoryBucket.put_async
+    )
+    assert await store.append_entry(written_by("a", 1))
+    assert not await store.append_entry(written_by("b", 1))
+    assert await store.append_entry(written_by("a", 2))
+    # The other writer has looked before this one wrote, and its put arrives late.
+    await store.put_document(entry_name(2), replace(written_by("b", 2), previous_id="a1"))
+    assert not await store.append_entry(written_by("a", 3))
+    assert await store.append_entry(written_by("b", 3))
+    await store.put_document(entry_name(2), written_by("a", 2))
+    with pytest.raises(DamageError, match=f"{entry_name(2)} was replaced by another"):
+        await store.read_journal()
 
 
 async def test_a_number_that_a_prune_has_freed_is_not_taken_for_the_newest(store: BackupStore) -> None:

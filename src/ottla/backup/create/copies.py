@@ -4,14 +4,14 @@ The slices of one ``log_id`` are one history without gaps. If the source's log n
 gets a new ``log_id``. Earlier restore points keep the old one.
 """
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from typing import Final
 
 from msgspec.structs import replace
 
 from ottla.backup.create.batches import Batches
 from ottla.backup.create.missed import is_trimmed_by_its_reader
-from ottla.backup.create.source import Topics
+from ottla.backup.create.source import Topics, leaderless
 from ottla.backup.layout import LogCopy
 from ottla.model import TopicPartition
 from ottla.operations.errors import Warn
@@ -34,8 +34,10 @@ class Copies:
         self, topics: Topics, starts: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int], now_ms: int
     ) -> None:
         """Begin, restart or drop copies to match the source's partitions and offsets, as listed after ``now_ms``."""
+        offline = leaderless(topics)
         for partition in self.logs.keys() - starts.keys():
-            del self.logs[partition]
+            if partition not in offline or self.logs[partition].topic_id != str(topics[partition.topic].topic_id):
+                del self.logs[partition]
         for partition, start_offset in starts.items():
             topic_id = str(topics[partition.topic].topic_id)
             log = self.logs.get(partition)
@@ -45,6 +47,10 @@ class Copies:
                 is_deleted = log.last_batch is not None and log.last_batch.next_offset <= start_offset
                 last_batch = None if is_deleted else log.last_batch
                 self.logs[partition] = replace(log, start_offset=start_offset, last_batch=last_batch)
+
+    def new_log_id(self) -> int:
+        self.next_log_id += 1
+        return self.next_log_id - 1
 
     def discard(self, partition: TopicPartition, reason: str) -> None:
         """Let the next ``align`` begin a new copy of a partition."""
@@ -92,7 +98,7 @@ class Copies:
             if partition.topic in compacted_topics and log.size * _needed_share(log) > OVERGROWN_BYTES_MIN
         ]
 
-    def renew(self, source_sizes: Mapping[TopicPartition, int]) -> None:
+    def renew(self, source_sizes: Mapping[TopicPartition, int], offline: Container[TopicPartition] = ()) -> None:
         """Discard the copies that should be made again. Call this once for each restore point.
 
         These are copies that may lack tombstones, are much larger than their compacted source, or consist of very many
@@ -101,6 +107,8 @@ class Copies:
         """
         self._begun_for_point.clear()
         for partition, log in list(self.logs.items()):
+            if partition in offline:
+                continue
             size = log.size * _needed_share(log)
             if log.may_lack_tombstones:
                 self._begun_for_point.add(partition)
@@ -129,13 +137,12 @@ class Copies:
             topic=partition.topic,
             topic_id=topic_id,
             partition=partition.partition,
-            log_id=self.next_log_id,
+            log_id=self.new_log_id(),
             first_offset=start_offset,
             start_offset=start_offset,
             end_offset=start_offset,
             read_ms=now_ms,
         )
-        self.next_log_id += 1
 
 
 def _needed_share(log: LogCopy) -> float:

@@ -41,6 +41,7 @@ def last_copied(previous: Point | None, denied_topics: Collection[str]) -> tuple
 def _gaps(previous: Point, topics: Sequence[TopicState]) -> Iterator[tuple[TopicPartition, range]]:
     earlier = {(topic.name, topic.topic_id): topic.partitions for topic in (*previous.topics, *previous.last_copied)}
     never_readable = set(previous.denied_topics) - {topic.name for topic in previous.last_copied}
+    never_readable.update(previous.excluded_topics)
     for topic in topics:
         if is_trimmed_by_its_reader(topic.name) or topic.name in never_readable:
             continue
@@ -49,5 +50,7 @@ def _gaps(previous: Point, topics: Sequence[TopicState]) -> Iterator[tuple[Topic
             is_new = index >= len(before)
             if not is_new and before[index].log_id == state.log_id:
                 continue  # One copy has no gaps.
+            if not is_new and before[index].complete_until_ms == 0:
+                continue  # It was offline whenever the backup tried.
             if offsets := range(0 if is_new else before[index].end_offset, state.start_offset):
                 yield TopicPartition(topic.name, index), offsets

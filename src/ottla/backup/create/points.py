@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from ottla.backup.create.copier import Copier, Goal
 from ottla.backup.create.missed import last_copied, missed_records
+from ottla.backup.create.offline import OfflinePartitions
 from ottla.backup.create.settings import (
     TopicSettings,
     read_cluster_settings,
@@ -21,11 +22,22 @@ from ottla.backup.create.settings import (
     read_topic_settings,
     some_names,
 )
-from ottla.backup.create.source import EARLIEST, LATEST, Topics, TryAgain, by_leader, require_unchanged
+from ottla.backup.create.source import (
+    EARLIEST,
+    LATEST,
+    NOT_COPIED,
+    Topics,
+    TryAgain,
+    by_leader,
+    leaderless,
+    require_unchanged,
+)
 from ottla.backup.create.stages import in_stages
 from ottla.backup.create.transactions import wait_for_markers
 from ottla.backup.create.visibility import describe_hidden, hidden_topics, hidden_transactions
 from ottla.backup.layout import Acl, Entry, GroupOffset, PartitionState, Point, TopicState
+from ottla.backup.offline import offline_omissions
+from ottla.backup.topic_selection import is_selected, selection_omissions
 from ottla.client import Admin
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS, SHARE_GROUP_STATE, TRANSACTION_STATE
@@ -46,13 +58,14 @@ class _Cut(Struct, kw_only=True):
 class PointMaker:
     """Makes one restore point, in as many attempts as it takes."""
 
-    def __init__(self, admin: Admin, copier: Copier) -> None:
+    def __init__(self, admin: Admin, copier: Copier, timeout_seconds: float) -> None:
         self._admin = admin
         self._copier = copier
         self._source = copier.source
         self._copies = copier.copies
         self._settings: dict[str, TopicSettings] = {}
         self._first_goal: Mapping[TopicPartition, int] | None = None
+        self._offline = OfflinePartitions(copier.writer.newest_point, timeout_seconds)
         self._has_renewed = False
         self._can_list_transactions = True
 
@@ -85,6 +98,9 @@ class PointMaker:
                 f"delete.retention.ms: {some_names(incomplete_topics)}."
             )
         topics = tuple(self._topic_state(cut, name) for name in cut.topics)
+        cut.omissions += offline_omissions(topics)
+        names = self._source.all_names - NOT_COPIED
+        cut.omissions += selection_omissions(self._source.selection, names)
         previous = self._copier.writer.newest_point
         point = Point(
             moment_ms=cut.moment_ms,
@@ -101,13 +117,14 @@ class PointMaker:
             denied_topics=tuple(sorted(self._source.denied)),
             last_copied=last_copied(previous, self._source.denied),
             missed=missed_records(previous, topics, cut.moment_ms),
+            excluded_topics=tuple(sorted(name for name in names if not is_selected(self._source.selection, name))),
         )
         return await self._copier.writer.append_entry(self._copies, point)
 
     async def _catch_up(self) -> None:
         topics = await self._topics()
         if not self._has_renewed:
-            self._copies.renew(await self._compacted_sizes())
+            self._copies.renew(await self._compacted_sizes(), leaderless(topics))
             self._has_renewed = True
         listed_ms = self._copier.now_ms()
         starts = await self._source.offsets(topics, EARLIEST)
@@ -119,6 +136,7 @@ class PointMaker:
 
     async def _topics(self) -> Topics:
         topics = await self._source.topics()
+        self._offline.require_settled(topics)
         self._settings |= await read_topic_settings(self._admin, topics.keys() - self._settings.keys())
         if deleted := topics.keys() - self._settings.keys():
             raise TryAgain(f"topic {min(deleted)} was created or deleted")
@@ -175,7 +193,7 @@ class PointMaker:
 
     async def _wait_for_markers(self, topics: Topics) -> None:
         try:
-            await wait_for_markers(self._source.cluster, topics)
+            await wait_for_markers(self._source.cluster, topics, self._source.offline)
         except KafkaError as error:
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise
@@ -198,6 +216,8 @@ class PointMaker:
                 f"{CONSUMER_OFFSETS} cannot be read, so only the groups that the user may describe have offsets, and "
                 "those may be behind their transactions: applications continue at least once, not exactly once."
             )
+        if CONSUMER_OFFSETS not in cut.topics and any(topic == CONSUMER_OFFSETS for topic, _ in source.offline):
+            omit("The offsets of the groups whose coordinator was offline are missing.")
         if TRANSACTION_STATE in unreadable:
             omit(
                 f"{TRANSACTION_STATE} cannot be read, so transactions can only be restored whole if their producers "
@@ -226,6 +246,8 @@ class PointMaker:
         )
 
     def _partition_state(self, cut: _Cut, partition: TopicPartition) -> PartitionState:
+        if partition not in cut.cuts:
+            return self._offline.state_of(partition, str(cut.topics[partition.topic].topic_id), self._copies)
         log = self._copies.logs[partition]
         cut_offset = cut.cuts[partition]
         end_offset = cut.ends[partition]

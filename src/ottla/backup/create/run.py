@@ -14,10 +14,12 @@ from ottla.backup.create.rate_limit import RateLimit
 from ottla.backup.create.source import Source, TryAgain
 from ottla.backup.create.writer import ConflictError, Writer
 from ottla.backup.errors import BackupError, DamageError, UnavailableError
-from ottla.backup.layout import Entry, Point
+from ottla.backup.layout import Entry, Point, TopicSelection
 from ottla.backup.store import BackupStore
+from ottla.backup.topic_selection import ALL_TOPICS, is_always_selected, selection_text
 from ottla.client import Admin
 from ottla.client._internal import Cluster, is_retriable
+from ottla.operations.findings import shown_names
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.clock import SystemClock
 from ottla.wire.errors import KafkaError
@@ -34,6 +36,8 @@ class CreateOptions(Struct, frozen=True, kw_only=True):
     """For how long attempts may fail without progress."""
     is_full: bool = False
     """True to copy everything again for the first restore point."""
+    selection: TopicSelection | None = None
+    """None to keep that of the backup."""
     now_ms: Callable[[], int] = SystemClock().now_ms
 
 
@@ -51,6 +55,7 @@ class Creator:
         self._is_full = options.is_full
         self._rate_limit = RateLimit(options.bytes_per_second)
         self._copier: Copier | None = None
+        self._is_selection_new = False
         self.previous_moment_ms: int | None = None
         """That of the restore point before the one that was made last."""
 
@@ -112,15 +117,42 @@ class Creator:
                 f"{self._store.url} is a backup of cluster {newest.cluster_id}, and this is cluster {cluster_id}",
                 "check the bootstrap address, or choose another location for this cluster's backup.",
             )
+        self._source.selection = self._selection_after(newest)
         logs = () if newest is None or self._is_full else newest.logs
         return Copier(
             source=self._source,
             copies=Copies(logs, 0 if newest is None else newest.next_log_id, self._observer.warn),
-            writer=Writer(self._store, cluster_id, newest, await self._newest_point(newest)),
+            writer=Writer(self._store, cluster_id, newest, await self._newest_point(newest), self._source.selection),
             rate_limit=self._rate_limit,
             observer=self._observer,
             now_ms=self._options.now_ms,
         )
+
+    def _selection_after(self, newest: Entry | None) -> TopicSelection:
+        stored = ALL_TOPICS if newest is None else newest.selection
+        selection = self._options.selection or stored
+        self._is_selection_new = selection != stored
+        if newest is not None and self._is_selection_new:
+            self._observer.warn(
+                f"the selection of topics changes from {selection_text(stored)} to {selection_text(selection)}, "
+                "also for later runs"
+            )
+        return selection
+
+    async def _require_selected_topic(self) -> None:
+        """Refuse a new selection with a typing error, which would back up nothing without a failure."""
+        selection = self._source.selection
+        # The topics that every backup has count only if they are asked for by name.
+        chosen = [
+            name for name in await self._source.topics() if name in selection.include or not is_always_selected(name)
+        ]
+        if selection.include and not chosen:
+            names = shown_names(sorted(self._source.all_names)) or "no topics"
+            raise BackupError(
+                f"no topic is selected by {selection_text(selection)}",
+                f"the wildcards are * and ?. The cluster has {names}.",
+            )
+        self._is_selection_new = False
 
     async def _newest_entry(self) -> Entry | None:
         numbers = await self._store.entry_numbers()
@@ -146,10 +178,12 @@ class Creator:
         return None
 
     async def _attempt_until_done(self, copier: Copier, retries: "_RetryTimeout") -> Entry:
-        maker = PointMaker(self._admin, copier)
+        maker = PointMaker(self._admin, copier, self._options.timeout_seconds)
         while True:
             copied_before = copier.copied_bytes
             try:
+                if self._is_selection_new:
+                    await self._require_selected_topic()
                 return await maker.attempt()
             except TryAgain as error:
                 reason = str(error)

@@ -10,6 +10,7 @@ from typing import Any, Final, NamedTuple, TypeVar
 from msgspec import Struct
 
 from ottla.backup.errors import BackupError
+from ottla.backup.topic_selection import ALL_TOPICS, is_selected
 from ottla.client._internal import Cluster
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import BACKUPS, REMOTE_LOG_METADATA
@@ -42,7 +43,7 @@ class SourceTopic(Struct, frozen=True, kw_only=True):
     topic_id: Uuid
     replication_factor: int
     leaders: dict[int, Leader]
-    """The leader of each partition."""
+    """The leader of each partition. That of an offline one has a negative id."""
 
 
 Topics = Mapping[str, SourceTopic]
@@ -56,6 +57,9 @@ class Source:
         """The topics that the user may describe but not read."""
         self.all_names: set[str] = set()
         """The topics of the latest metadata, including those that are not copied."""
+        self.offline: set[TopicPartition] = set()
+        """The partitions of all those topics that have no leader."""
+        self.selection = ALL_TOPICS
 
     async def topics(self) -> Topics:
         """Return the topics to copy.
@@ -75,10 +79,12 @@ class Source:
                 raise BackupError(f"a broker belongs to cluster {response.cluster_id}, not to {self.cluster_id}")
         topics = merge_metadata(responses)
         self.all_names = set(topics)
-        return {name: topics[name] for name in sorted(topics.keys() - NOT_COPIED - self.denied)}
+        self.offline = leaderless(topics)
+        names = sorted(topics.keys() - NOT_COPIED - self.denied)
+        return {name: topics[name] for name in names if is_selected(self.selection, name)}
 
     async def offsets(self, topics: Topics, timestamp: int) -> dict[TopicPartition, int]:
-        """Return the ``EARLIEST`` or ``LATEST`` offset of each partition."""
+        """Return the ``EARLIEST`` or ``LATEST`` offset of each partition that has a leader."""
         requests = [
             self._list_offsets(node_id, topics, led[first : first + PARTITIONS_PER_REQUEST], timestamp)
             for node_id, led in by_leader(topics).items()
@@ -147,14 +153,22 @@ def merge_metadata(responses: Mapping[int, MetadataResponse]) -> dict[str, Sourc
 
 
 def by_leader(topics: Topics) -> dict[int, list[TopicPartition]]:
-    """Return the partitions that each broker leads. Raises ``TryAgain`` if one has no leader."""
+    """Return the partitions that each broker leads."""
     led: dict[int, list[TopicPartition]] = {}
     for name, topic in topics.items():
         for index, leader in sorted(topic.leaders.items()):
-            if leader.node_id < 0:
-                raise TryAgain(f"{TopicPartition(name, index)} has no leader")
-            led.setdefault(leader.node_id, []).append(TopicPartition(name, index))
+            if leader.node_id >= 0:
+                led.setdefault(leader.node_id, []).append(TopicPartition(name, index))
     return led
+
+
+def leaderless(topics: Topics) -> set[TopicPartition]:
+    return {
+        TopicPartition(name, index)
+        for name, topic in topics.items()
+        for index, leader in topic.leaders.items()
+        if leader.node_id < 0
+    }
 
 
 def require_unchanged(before: Topics, after: Topics) -> None:

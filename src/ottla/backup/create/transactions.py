@@ -1,37 +1,41 @@
-"""Waits until the transactions that are decided have all their markers. Open transactions are not waited for."""
+"""Waits until the transactions that are decided have all their markers. Open transactions are not waited for.
+
+A transaction with an offline partition stays decided until that is back. It is waited for only until it has its markers
+in the partitions that are read.
+"""
 
 import asyncio
 from typing import Final
 
-from ottla.backup.create.source import Topics, TryAgain, all_of
+from ottla.backup.create.source import Topics, TryAgain, all_of, by_leader
 from ottla.client._internal import Cluster
+from ottla.model import TopicPartition
 from ottla.model.internal_topics import TRANSACTION_STATE
 from ottla.net.peer import Peer
 from ottla.runtime.backoff import Backoff
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
+from ottla.wire.messages.describe_producers_request import DescribeProducersRequest, TopicRequest
 from ottla.wire.messages.describe_transactions_request import DescribeTransactionsRequest
+from ottla.wire.messages.describe_transactions_response import TransactionState
 from ottla.wire.messages.list_transactions_request import ListTransactionsRequest
 
 DECIDED: Final = ("PrepareCommit", "PrepareAbort")
 MARKER_SECONDS: Final = 10.0
 """Markers that take longer are waiting for a leader, so the attempt's metadata is stale."""
 
-_Identity = tuple[int, int, int]
-"""The producer id, epoch and start time, which tell a transaction from the next one with its transactional id."""
 
-
-async def wait_for_markers(cluster: Cluster, topics: Topics) -> None:
+async def wait_for_markers(cluster: Cluster, topics: Topics, offline: set[TopicPartition]) -> None:
     """Raises ``TryAgain``, and ``KafkaError(UNSUPPORTED_VERSION)`` before Apache Kafka 3.0."""
     state_topic = topics.get(TRANSACTION_STATE)
     if state_topic is None:
         coordinators = set(cluster.brokers)
     else:
-        coordinators = {leader.node_id for leader in state_topic.leaders.values()}
-    await all_of(_wait_on(cluster, node_id) for node_id in coordinators)
+        coordinators = set(by_leader({TRANSACTION_STATE: state_topic}))
+    await all_of(_wait_on(cluster, node_id, topics, offline) for node_id in coordinators)
 
 
-async def _wait_on(cluster: Cluster, node_id: int) -> None:
+async def _wait_on(cluster: Cluster, node_id: int, topics: Topics, offline: set[TopicPartition]) -> None:
     peer = await cluster.peer(node_id)
     listed = await peer.request(ApiKey.LIST_TRANSACTIONS, ListTransactionsRequest(state_filters=list(DECIDED)))
     if listed.error_code:
@@ -45,10 +49,15 @@ async def _wait_on(cluster: Cluster, node_id: int) -> None:
             raise TryAgain(f"the transaction of {min(waiting)!r} is decided, but lacks markers")
         await asyncio.sleep(backoff.next_seconds())
         still_decided = await _decided(peer, list(waiting))
-        waiting = {name: identity for name, identity in waiting.items() if still_decided.get(name) == identity}
+        waiting = {
+            name: state
+            for name, state in still_decided.items()
+            if _identity(state) == _identity(waiting[name])
+            and (offline.isdisjoint(_partitions(state)) or await _is_open_in(cluster, topics, state))
+        }
 
 
-async def _decided(peer: Peer, names: list[str]) -> dict[str, _Identity]:
+async def _decided(peer: Peer, names: list[str]) -> dict[str, TransactionState]:
     if not names:
         return {}
     response = await peer.request(ApiKey.DESCRIBE_TRANSACTIONS, DescribeTransactionsRequest(transactional_ids=names))
@@ -57,5 +66,31 @@ async def _decided(peer: Peer, names: list[str]) -> dict[str, _Identity]:
         if state.error_code not in (ErrorCode.NONE, ErrorCode.TRANSACTIONAL_ID_NOT_FOUND):
             raise TryAgain(f"the transaction of {state.transactional_id!r}: {ErrorCode.of(state.error_code).name}")
         if state.transaction_state in DECIDED:
-            found[state.transactional_id] = (state.producer_id, state.producer_epoch, state.transaction_start_time_ms)
+            found[state.transactional_id] = state
     return found
+
+
+async def _is_open_in(cluster: Cluster, topics: Topics, state: TransactionState) -> bool:
+    """Return True if a partition of these topics that has a leader lacks the transaction's marker."""
+    for name, index in _partitions(state):
+        leader = topics[name].leaders.get(index) if name in topics else None
+        if leader is None or leader.node_id < 0:
+            continue
+        peer = await cluster.peer(leader.node_id)
+        request = DescribeProducersRequest(topics=[TopicRequest(name=name, partition_indexes=[index])])
+        result = (await peer.request(ApiKey.DESCRIBE_PRODUCERS, request)).topics[0].partitions[0]
+        if result.error_code:
+            raise TryAgain(f"the producers of {TopicPartition(name, index)}: {ErrorCode.of(result.error_code).name}")
+        for producer in result.active_producers:
+            if producer.producer_id == state.producer_id and producer.current_txn_start_offset >= 0:
+                return True
+    return False
+
+
+def _partitions(state: TransactionState) -> list[TopicPartition]:
+    return [TopicPartition(topic.topic, index) for topic in state.topics for index in topic.partitions]
+
+
+def _identity(state: TransactionState) -> tuple[int, int, int]:
+    """Return what tells a transaction from the next one with its transactional id."""
+    return state.producer_id, state.producer_epoch, state.transaction_start_time_ms

@@ -15,8 +15,9 @@ from msgspec import Struct
 
 from ottla.backup.create.batches import Batches
 from ottla.backup.create.copies import Copies
-from ottla.backup.layout import Entry, LogCopy, Point, Slice, part_id
+from ottla.backup.layout import Entry, LogCopy, Point, Slice, TopicSelection, part_id
 from ottla.backup.store import BackupStore
+from ottla.backup.topic_selection import ALL_TOPICS
 from ottla.records.crc import crc32c
 from ottla.runtime.supervisor import Supervisor
 
@@ -49,11 +50,19 @@ class _OpenChunk(Struct):
 
 
 class Writer:
-    def __init__(self, store: BackupStore, cluster_id: str, newest: Entry | None, newest_point: Point | None) -> None:
+    def __init__(
+        self,
+        store: BackupStore,
+        cluster_id: str,
+        newest: Entry | None,
+        newest_point: Point | None,
+        selection: TopicSelection = ALL_TOPICS,
+    ) -> None:
         self.newest_point = newest_point
         self.newest_moment_ms = 0 if newest is None else newest.newest_moment_ms
         self._store = store
         self._cluster_id = cluster_id
+        self._selection = selection
         self._number = 1 if newest is None else newest.number + 1
         self._previous_id = "" if newest is None else newest.entry_id
         self._chunks: dict[str, _OpenChunk] = {}
@@ -108,12 +117,14 @@ class Writer:
             self._upload(retention)
         await self._wait_for_uploads(0)
         entry = Entry(
+            version=1 if self._selection == ALL_TOPICS else 2,
             number=self._number,
             entry_id=secrets.token_hex(8),
             previous_id=self._previous_id,
             cluster_id=self._cluster_id,
             is_base=self._number == 1,
             slices=tuple(self._slices),
+            selection=self._selection,
             point=point,
             logs=tuple(copies.logs.values()),
             next_log_id=copies.next_log_id,

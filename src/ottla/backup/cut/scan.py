@@ -129,6 +129,9 @@ class PartitionScan:
                 self._end_part(header, read_end_transaction(view[position : position + header.size]))
             elif header.is_transactional:
                 self._extend_part(header)
+            if self.state.is_offline and next_offset >= self.state.end_offset:
+                # The partition has later markers, which the copy lacks.
+                self._record_hole()
 
     def parts_open_at(self, offset: int) -> list[Part]:
         """Return the parts that begin below an offset and do not end below it. It is at least ``certain_offset``."""

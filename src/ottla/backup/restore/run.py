@@ -13,6 +13,7 @@ from ottla.backup.cut import CutError, Plan, Planner
 from ottla.backup.errors import BackupError
 from ottla.backup.journal import Journal
 from ottla.backup.layout import PartitionState, TopicState
+from ottla.backup.offline import omissions_with
 from ottla.backup.restore import directory, metadata
 from ottla.backup.restore.broker_settings import restored_broker_settings
 from ottla.backup.restore.copying import OPEN_LOGS_MAX, Copier, PartitionCopy
@@ -73,7 +74,7 @@ async def prepare_restore(
     disk = disk or Disk()
     _check_outside(store, request.directory)
     directory.check_empty(disk, request.directory)
-    journal = await store.read_journal(skip_damaged=True)
+    journal = await store.read_journal_at(request.at_ms)
     try:
         selection = await select(store, journal, request.at_ms, request.patterns)
     except CutError as error:
@@ -211,7 +212,7 @@ class Restore:
             start_options=tuple(options),
             had_authorizer=self._settings.brokers.had_authorizer,
             omissions=(
-                *point.omissions,
+                *omissions_with(point, self._target.topics),
                 *self._selection.omissions,
                 *self._settings.omissions(),
                 *security.omissions,

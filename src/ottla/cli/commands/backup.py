@@ -26,6 +26,8 @@ from ottla.cli.options import (
 from ottla.cli.output.printing import Column, count_text, moment, print_data, put, say, show_all, size_text
 
 if TYPE_CHECKING:
+    from ottla.backup.keep_rules import KeepRules
+    from ottla.backup.layout import TopicSelection
     from ottla.backup.store import BackupStore
 
 FOLLOW_INTERVAL_MS: Final = 60_000
@@ -36,6 +38,7 @@ POINTS: Final = (
     Column("OFFSETS", lambda row: row.offsets),
     Column("NEW", lambda row: size_text(row.new_bytes)),
     Column("OMISSIONS", lambda row: len(row.omissions), if_any=True),
+    Column("OFFLINE", lambda row: len(row.offline_partitions), if_any=True),
     Column("CLUSTER", lambda row: row.cluster_id, wide=True),
 )
 
@@ -118,6 +121,48 @@ def _duration(_ctx: click.Context, _parameter: click.Parameter, value: str | Non
         raise click.BadParameter(str(error)) from None
 
 
+def keep_options(function: CommandT) -> CommandT:
+    """The rules for the restore points that stay: the parameter ``keep`` of the command."""
+
+    @click.option("--keep", "newest", type=Number(1), help="Keep this many of the newest restore points.")
+    @click.option(
+        "--keep-within",
+        "--older-than",
+        "within_ms",
+        metavar="DURATION",
+        callback=_duration,
+        help="Remove only restore points older than this, such as 30d.",
+    )
+    @click.option("--keep-hourly", type=Number(1), help="Keep the last restore point of this many hours.")
+    @click.option("--keep-daily", type=Number(1), help="Keep the last restore point of this many days (UTC).")
+    @click.option("--keep-weekly", type=Number(1), help="Keep the last restore point of this many weeks.")
+    @click.option("--keep-monthly", type=Number(1), help="Keep the last restore point of this many months.")
+    @functools.wraps(function)
+    def ruled(*, newest: int | None, within_ms: int | None, **others: Any) -> Any:
+        from ottla.backup.keep_rules import PERIODS, KeepRules
+
+        counts = {period: others.pop(f"keep_{period}") for period in PERIODS}
+        periods = {period: count for period, count in counts.items() if count is not None}
+        return function(keep=KeepRules(newest=newest, within_ms=within_ms, periods=periods), **others)
+
+    return ruled  # type: ignore[return-value]
+
+
+def _selection(include: tuple[str, ...], exclude: tuple[str, ...], *, all_topics: bool) -> "TopicSelection | None":
+    """Return None without any of the options. Raises ``click.UsageError``."""
+    from ottla.backup.layout import TopicSelection
+    from ottla.backup.topic_selection import is_always_selected
+
+    if all_topics and (include or exclude):
+        raise click.UsageError("--all-topics cannot be combined with --topic or --exclude-topic")
+    for pattern in exclude:
+        if is_always_selected(pattern):
+            raise click.UsageError(f"{pattern} cannot be excluded: a restore of the other topics needs it")
+    if not (all_topics or include or exclude):
+        return None
+    return TopicSelection(include=tuple(sorted(set(include))), exclude=tuple(sorted(set(exclude))))
+
+
 @click.group(name="backup", context_settings=HELP_NAMES)
 def command() -> None:
     """Back up any Kafka cluster, and restore it as of any moment.
@@ -128,6 +173,15 @@ def command() -> None:
 
 @command.command()
 @store_options
+@click.option(
+    "--topic",
+    "include",
+    metavar="PATTERN",
+    multiple=True,
+    help="Only these topics (wildcards * and ?), with offsets and schemas; repeatable. Later runs keep the selection.",
+)
+@click.option("--exclude-topic", "exclude", metavar="PATTERN", multiple=True, help="Not these topics; repeatable.")
+@click.option("--all-topics", is_flag=True, help="End the selection of an earlier run.")
 @click.option("--follow", is_flag=True, help="Keep running, and add a restore point at each interval.")
 @click.option(
     "--interval",
@@ -150,19 +204,27 @@ def command() -> None:
     help="Give up after the cluster has failed for this long.",
 )
 @click.option("--no-metric", is_flag=True, help="Write nothing to the cluster: no metric, and no health check.")
+@keep_options
 @connection_options
 def create(
     *,
     location: Location,
+    include: tuple[str, ...],
+    exclude: tuple[str, ...],
+    all_topics: bool,
     follow: bool,
     interval_ms: int | None,
     rate_limit: int | None,
     full: bool,
     timeout_ms: int,
     no_metric: bool,
+    keep: "KeepRules",
     connection: Connection,
 ) -> None:
-    """Add a restore point to the backup at URL. Copies only what is new, and resumes an interrupted run."""
+    """Add a restore point to the backup at URL. Copies only what is new, and resumes an interrupted run.
+
+    With a --keep option it then prunes. If partitions are offline, it adds the point and exits with status 1.
+    """
     from ottla.backup.create.run import CreateOptions
     from ottla.cli.calls.backups import create_backup
 
@@ -170,9 +232,14 @@ def create(
         raise click.UsageError("--interval needs --follow")
     if follow and interval_ms is None:
         interval_ms = FOLLOW_INTERVAL_MS
-    options = CreateOptions(bytes_per_second=rate_limit, timeout_seconds=timeout_ms / 1000, is_full=full)
+    selection = _selection(include, exclude, all_topics=all_topics)
+    options = CreateOptions(
+        bytes_per_second=rate_limit, timeout_seconds=timeout_ms / 1000, is_full=full, selection=selection
+    )
     with location.open() as store:
-        run_client(create_backup(store, connection, options, interval_ms=interval_ms, with_metric=not no_metric))
+        run_client(
+            create_backup(store, connection, options, interval_ms=interval_ms, with_metric=not no_metric, keep=keep)
+        )
 
 
 @command.command(name="list")
@@ -215,27 +282,22 @@ def verify(*, location: Location, output: str) -> None:
 
 @command.command()
 @store_options
-@click.option("--keep", type=Number(1), help="Keep this many of the newest restore points.")
-@click.option(
-    "--older-than",
-    "age_ms",
-    metavar="DURATION",
-    callback=_duration,
-    help="Remove only restore points older than this, such as 30d.",
-)
+@keep_options
 @click.option("--dry-run", is_flag=True, help="Show the plan without applying it.")
 @yes_option
-def prune(*, location: Location, keep: int | None, age_ms: int | None, dry_run: bool, yes: bool) -> None:
+def prune(*, location: Location, keep: "KeepRules", dry_run: bool, yes: bool) -> None:
     """Remove old restore points from the backup at URL. The newest one always stays.
 
-    Also removes what interrupted runs have left. Without --keep and --older-than, it removes only that.
+    A point stays if any --keep option keeps it. Also removes what interrupted runs have left; without an option,
+    only that.
     """
     from ottla.backup import prune as pruning
-    from ottla.cli.calls.backups import prune_preview
+    from ottla.cli.calls.backups import THINNING_NOTICE, prune_preview
 
-    before_ms = None if age_ms is None else time.time_ns() // 1_000_000 - age_ms
     with location.open() as store:
-        plan = run_client(pruning.plan_prune(store, keep=keep, before_ms=before_ms))
+        plan = run_client(pruning.plan_prune(store, keep, time.time_ns() // 1_000_000))
+        if plan.thins:
+            say(THINNING_NOTICE)
         if dry_run:
             say(f"{prune_preview(plan)}; nothing was changed")
             return

@@ -38,6 +38,8 @@ def job_status(url: str, status: BackupStatus, now_ms: int) -> JobStatus:
     elif age_ms > status.interval_ms:
         reason = "its next restore point is overdue: `ottla backup create --follow` has stopped or fallen behind"
         stall = Stall(reason, (age_ms - status.interval_ms) / 1000)
+    if status.offline is not None:
+        warnings += (f"its newest restore point lacks the recent records of offline partitions: {status.offline}",)
     drops = None
     if (missed := status.missed) is not None:
         drops = Drops.at(missed.last_ms, now_ms, {MISSED: missed.count}, last=missed.last, first_ms=missed.first_ms)

@@ -1,0 +1,58 @@
+"""Which restore points a prune keeps. The rules are those of restic's ``forget``, in UTC. Pure."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from datetime import UTC, datetime
+from itertools import islice, pairwise
+from typing import Final
+
+from msgspec import Struct
+
+from ottla.backup.layout import Point
+from ottla.backup.offline import offline_partitions
+
+PERIODS: Final = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m"}
+"""A format for each, which gives the same text for all times of one period."""
+
+
+class KeepRules(Struct, frozen=True, kw_only=True):
+    """A point stays if any rule keeps it. Without a rule, all stay."""
+
+    newest: int | None = None
+    within_ms: int | None = None
+    periods: Mapping[str, int] = {}
+    """For some of ``PERIODS``: of how many the last point stays. Periods without a point do not count."""
+
+    @property
+    def is_empty(self) -> bool:
+        return self.newest is None and self.within_ms is None and not self.periods
+
+
+def kept_by_rules(moments: Sequence[int], rules: KeepRules, now_ms: int) -> set[int]:
+    """Return the moments that stay, of some that rise. The newest one always does."""
+    if rules.is_empty:
+        return set(moments)
+    kept = set(moments[-(rules.newest or 1) :])
+    if rules.within_ms is not None:
+        kept.update(moment for moment in moments if moment >= now_ms - rules.within_ms)
+    for period, count in rules.periods.items():
+        last = {datetime.fromtimestamp(moment // 1000, UTC).strftime(PERIODS[period]): moment for moment in moments}
+        kept.update(islice(reversed(last.values()), count))
+    return kept
+
+
+def last_before_loss(points: Iterable[Point]) -> set[int]:
+    """Return the moments after which a topic is gone, or a partition is offline.
+
+    No other point can stand in for such a one: it has the last records of the topic, or the last whole transactions.
+    """
+    moments = set()
+    for point, successor in pairwise(points):
+        has_lost_topic = not _topics(point) <= _topics(successor)
+        has_lost_partition = not offline_partitions(successor.topics).keys() <= offline_partitions(point.topics).keys()
+        if has_lost_topic or has_lost_partition:
+            moments.add(point.moment_ms)
+    return moments
+
+
+def _topics(point: Point) -> set[tuple[str, str]]:
+    return {(topic.name, topic.topic_id) for topic in point.topics}

@@ -1,0 +1,55 @@
+"""Which topics a backup has, by the patterns of ``--topic`` and ``--exclude-topic``. Pure."""
+
+import re
+import shlex
+from collections.abc import Collection
+from fnmatch import fnmatchcase
+from typing import Final
+
+from ottla.backup.layout import TopicSelection
+from ottla.model.counts import count_text
+from ottla.model.internal_topics import INTERNAL_TOPICS, TRANSACTION_STATE
+from ottla.operations.findings import shown_names
+from ottla.services.state_topics import is_state_topic
+
+ALL_TOPICS: Final = TopicSelection()
+_SCHEMAS: Final = re.compile(r"_schemas([-_.].*)?")
+
+
+def is_always_selected(name: str) -> bool:
+    """Return True for the topics that all others need: for their offsets, transactions and schemas."""
+    return name in INTERNAL_TOPICS or _SCHEMAS.fullmatch(name) is not None
+
+
+def is_selected(selection: TopicSelection, name: str) -> bool:
+    is_included = not selection.include or _matches(name, selection.include)
+    return is_always_selected(name) or (is_included and not _matches(name, selection.exclude))
+
+
+def selection_text(selection: TopicSelection) -> str:
+    """Return the options that give a selection."""
+    options = [f"--topic {shlex.quote(pattern)}" for pattern in selection.include]
+    options += [f"--exclude-topic {shlex.quote(pattern)}" for pattern in selection.exclude]
+    return " ".join(options) or "--all-topics"
+
+
+def selection_omissions(selection: TopicSelection, names: Collection[str]) -> list[str]:
+    """Return what a restore point says about its selection, in a cluster with these topics."""
+    omissions = [
+        f"No topic matches {pattern!r}; the wildcards are * and ?."
+        for pattern in selection.include
+        if not any(fnmatchcase(name, pattern) for name in names)
+    ]
+    if excluded := sorted(name for name in names if not is_selected(selection, name)):
+        topics = f"{count_text(len(excluded), 'topic')}: {shown_names(excluded)}"
+        sentence = f"The backup's selection ({selection_text(selection)}) leaves out {topics}."
+        if TRANSACTION_STATE in names:
+            sentence += " A transaction that also wrote to them is whole in the other topics."
+        if any(map(is_state_topic, excluded)):
+            sentence += " Connectors and SQL queries are restored only with the topics of Connect and SQL."
+        omissions.append(sentence)
+    return omissions
+
+
+def _matches(name: str, patterns: Collection[str]) -> bool:
+    return any(fnmatchcase(name, pattern) for pattern in patterns)
