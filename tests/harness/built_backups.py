@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
+from itertools import count
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -44,15 +45,17 @@ class BuiltLog:
         self.end += len(stamped)
         self.batches.append((self.end, batch))
 
-    def append_in_transaction(self, producer_id: int, *records: tuple[bytes | None, bytes | None]) -> None:
-        self.append(records, producer_id=producer_id, producer_epoch=0, base_sequence=0, transactional=True)
+    def append_in_transaction(
+        self, producer_id: int, *records: tuple[bytes | None, bytes | None], at_ms: int = MOMENT_MS
+    ) -> None:
+        self.append(records, at_ms, producer_id=producer_id, producer_epoch=0, base_sequence=0, transactional=True)
 
-    def end_transaction(self, producer_id: int, *, committed: bool) -> None:
+    def end_transaction(self, producer_id: int, *, committed: bool, at_ms: int = MOMENT_MS, epoch: int = 1) -> None:
         marker = end_transaction_batch(
             EndTransaction(committed, 0),
             producer_id=producer_id,
-            producer_epoch=1,
-            timestamp=MOMENT_MS,
+            producer_epoch=epoch,
+            timestamp=at_ms,
             base_offset=self.end,
             leader_epoch=self.epoch,
         )
@@ -61,7 +64,7 @@ class BuiltLog:
 
 
 class BuiltBackup:
-    """One restore point. The slices of all partitions alternate in small chunks."""
+    """Restore points. The slices of all partitions alternate in small chunks."""
 
     def __init__(self, directory: Path, seed: int = 0, key: bytes | None = None) -> None:
         self.key = key
@@ -71,6 +74,7 @@ class BuiltBackup:
         self.lacking_configs: set[str] = set()
         self._configs: dict[str, tuple[Mapping[str, str], Mapping[str, str]]] = {}
         self._rng = Random(seed)
+        self._next_log_id = 0
 
     def topic(
         self,
@@ -91,13 +95,18 @@ class BuiltBackup:
             self.topic("__consumer_offsets", COMPACT)
         self.logs["__consumer_offsets"][0].append([encode_record(OffsetRecord(key, committed))])
 
-    async def write(self, *, entry_number: int = 1, **fields: Any) -> None:
-        """``fields`` are further ones of the restore point. A prune leaves a first entry with a higher number."""
+    async def write(self, *, entry_number: int = 1, moment_ms: int = MOMENT_MS, **fields: Any) -> None:
+        """``fields`` are further ones of the restore point. A prune leaves a first entry with a higher number.
+
+        A further point copies all logs again, as `create --full` does.
+        """
         logs = [log for topic in self.logs.values() for log in topic]
-        waiting = {log_id: self._pieces(log) for log_id, log in enumerate(logs) if log.end > log.start}
+        first_id = self._next_log_id
+        self._next_log_id += len(logs)
+        waiting = {log_id: self._pieces(log) for log_id, log in enumerate(logs, first_id) if log.end > log.start}
         slices = []
         with closing(open_store(str(self.directory), key=self.key)) as store:
-            number = 0
+            number = 1000 * first_id
             while waiting:
                 number += 1
                 chunk = b""
@@ -111,9 +120,11 @@ class BuiltBackup:
                     if not pieces:
                         del waiting[log_id]
                 await store.put_chunk(f"{number:06d}", chunk)
-            point = Point(moment_ms=MOMENT_MS, topics=self._topics(), **{"broker_configs": {}, **fields})
+            point = Point(moment_ms=moment_ms, topics=self._topics(first_id), **{"broker_configs": {}, **fields})
             await store.append_entry(
-                Entry(number=entry_number, cluster_id="source", is_base=True, slices=tuple(slices), point=point)
+                Entry(
+                    number=entry_number, cluster_id="source", is_base=first_id == 0, slices=tuple(slices), point=point
+                )
             )
 
     async def restore(self, data: Path, *, age_ms: int = 0, disk: Disk | None = None, **options: Any) -> Report:
@@ -128,16 +139,16 @@ class BuiltBackup:
         pieces = []
         start = log.start
         while True:
-            count = self._rng.randint(1, max(len(log.batches) // 2, 1))
-            taken, batches = batches[:count], batches[count:]
+            size = self._rng.randint(1, max(len(log.batches) // 2, 1))
+            taken, batches = batches[:size], batches[size:]
             end = taken[-1][0] if batches else log.end
             pieces.append((start, end, b"".join(batch for _, batch in taken)))
             start = end
             if not batches:
                 return pieces
 
-    def _topics(self) -> tuple[TopicState, ...]:
-        log_ids = iter(range(sum(map(len, self.logs.values()))))
+    def _topics(self, first_id: int) -> tuple[TopicState, ...]:
+        log_ids = count(first_id)
         return tuple(
             TopicState(
                 name=name,

@@ -10,9 +10,10 @@ from collections.abc import Iterable, Iterator, Sequence
 from typing import Final, NamedTuple, overload
 
 from msgspec import msgpack
+from msgspec.structs import replace
 
 from ottla.backup.errors import DamageError
-from ottla.backup.layout import Entry, Point, Slice
+from ottla.backup.layout import Entry, PartitionState, Point, Slice
 
 _SCHEMA: Final = """
     PRAGMA journal_mode = OFF;
@@ -48,6 +49,7 @@ class Journal:
         self.damaged_entries: dict[int, DamageError] = {}
         """The error of each damaged entry, by number. Empty unless the journal was read with ``skip_damaged``."""
         self.is_closed = False
+        self._joined_logs = 0
         self._database = sqlite3.connect("", check_same_thread=False)
         self._database.executescript(_SCHEMA)
 
@@ -110,6 +112,24 @@ class Journal:
     def add_slices(self, entry_number: int, slices: Iterable[Slice]) -> None:
         rows = ((*(getattr(log_slice, name) for name in _COLUMNS), entry_number) for log_slice in slices)
         self._database.executemany("INSERT OR REPLACE INTO slices VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)", rows)
+
+    def join(self, earlier: PartitionState, later: PartitionState) -> int:
+        """Return the id of a log with the slices of one copy of a partition, and then those of a later copy.
+
+        It has no records where the later copy begins after the earlier one has ended. It is not stored in the backup.
+        """
+        self._joined_logs += 1
+        log_id = -self._joined_logs
+        slices = self.slices(earlier.log_id, earlier.start_offset, earlier.end_offset)
+        seam = slices[-1].end_offset if slices else earlier.end_offset
+        if seam < later.start_offset:
+            end = later.start_offset
+            slices.append(
+                Slice(log_id=log_id, start_offset=seam, end_offset=end, chunk="", position=0, size=0, crc32c=0)
+            )
+        slices += self.slices(later.log_id, max(seam, later.start_offset), later.end_offset)
+        self.add_slices(self.newest.number, (replace(log_slice, log_id=log_id) for log_slice in slices))
+        return log_id
 
     def add_older_entry(self, entry: Entry, size: int) -> None:
         """Add an entry before all others. Its slices are added separately, and have ``size`` bytes."""

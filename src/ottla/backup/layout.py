@@ -113,6 +113,23 @@ class Quota(Struct, frozen=True, kw_only=True):
     values: Mapping[str, float]
 
 
+class TopicOffsets(Struct, frozen=True, kw_only=True):
+    """The log start offset and the high watermark of each partition of a topic. Both are -1 for an offline one."""
+
+    topic_id: str
+    start_offsets: tuple[int, ...]
+    end_offsets: tuple[int, ...]
+
+
+class Sample(Struct, frozen=True, kw_only=True):
+    """The topics as they were listed between ``start_ms`` and ``end_ms``, without those of the coordinators."""
+
+    start_ms: int
+    end_ms: int
+    changes: Mapping[str, TopicOffsets | None]
+    """The topics that differ from the sample before it in the same point. None is a deleted one."""
+
+
 class Point(Struct, frozen=True, kw_only=True):
     """A restore point: the cluster with everything that it had acknowledged before ``moment_ms``."""
 
@@ -145,6 +162,8 @@ class Point(Struct, frozen=True, kw_only=True):
     missed: MissedRecords | None = None
     excluded_topics: tuple[str, ...] = ()
     """The topics that the entry's ``selection`` leaves out."""
+    samples: tuple[Sample, ...] = ()
+    """What ``create --follow`` has seen since its previous point, oldest first."""
 
 
 class LastBatch(Struct, frozen=True, array_like=True):

@@ -30,6 +30,14 @@ class Case(Struct, frozen=True, kw_only=True):
     """All that was acknowledged before this time must be restored."""
     limit_ms: int
     """Nothing that began after this time may be restored."""
+    transfers_ms: int
+    """Replaces ``moment_ms`` for the transfers. It is earlier if the restore has said that the clerks go back."""
+    lacks_latest: bool
+    """True if the restore has said that compaction has replaced values of the moment before they were copied."""
+
+    @property
+    def book_rules(self) -> list[Callable[[Snapshot], Breaches]]:
+        return [rule for rule in BOOK_RULES if not (self.lacks_latest and rule is compacted_topic_has_the_last_values)]
 
 
 class Balance(Struct, frozen=True):
@@ -40,7 +48,7 @@ class Balance(Struct, frozen=True):
 def judge(case: Case) -> dict[str, list[str]]:
     """Return the first breaches of each rule that has any."""
     found = {rule.__name__: rule(case) for rule in CASE_RULES}
-    found |= {rule.__name__: rule(case.restored) for rule in BOOK_RULES}
+    found |= {rule.__name__: rule(case.restored) for rule in case.book_rules}
     return first_breaches(found)
 
 
@@ -74,8 +82,9 @@ def records_equal_the_source(case: Case) -> Breaches:
 
 def acknowledged_writes_are_restored(case: Case) -> Breaches:
     restored = {*case.restored.texts(books.RECEIPTS), *case.restored.texts(books.NOTES)}
+    notes = set(case.source.texts(books.NOTES))
     for name, time_ms in case.diary.acknowledged.items():
-        if time_ms < case.moment_ms and name not in restored:
+        if time_ms < (case.moment_ms if name in notes else case.transfers_ms) and name not in restored:
             yield f"{name} was acknowledged {case.moment_ms - time_ms} ms before the moment, and is missing"
 
 

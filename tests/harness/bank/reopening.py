@@ -32,11 +32,12 @@ def read_restored(home: Path) -> Snapshot:
         assert node.stop() == 0, node.log_text()
 
 
-def continue_on(home: Path, restored: Snapshot, production_file: Path, seed: int) -> dict[str, list[str]]:
+def continue_on(home: Path, case: checks.Case, production_file: Path, seed: int) -> dict[str, list[str]]:
     """Make more transfers and resume the connectors. Return the breaches of each rule that has any.
 
     `production_file` is that of the source's sink connector, which must have stopped.
     """
+    restored = case.restored
     with _reopened(home, restored, seed) as bank:
         written = production_file.read_text().splitlines()
         found = checks.first_breaches({"schemas_keep_their_ids": bank.compare_schemas()})
@@ -44,7 +45,7 @@ def continue_on(home: Path, restored: Snapshot, production_file: Path, seed: int
         bank.staff.finish_transfers()
         found |= checks.first_breaches({"connectors_are_paused": bank.find_running_connectors()})
         bank.resume_connectors()
-        found |= bank.catch_up()
+        found |= bank.catch_up(case)
     if production_file.read_text().splitlines() != written:
         found["connectors_are_paused"] = ["the restored sink has written to the file of the source's"]
     if lost := set(receipts_of(restored, restored, are_delivered=True)) - set(written):
@@ -92,14 +93,14 @@ class _ReopenedBank:
             with suppress(json.JSONDecodeError):  # The response has no body.
                 ask(f"{connectors}/{name}/resume", method="PUT")
 
-    def catch_up(self) -> dict[str, list[str]]:
+    def catch_up(self, case: checks.Case) -> dict[str, list[str]]:
         """Wait until all outputs follow from the entries. Return the breaches that remain if they never do."""
         found: dict[str, list[str]] = {}
 
         def is_exact() -> bool:
             nonlocal found
             snapshot = self._snapshot()
-            rules = {f"{rule.__name__} afterwards": rule(snapshot) for rule in checks.BOOK_RULES}
+            rules = {f"{rule.__name__} afterwards": rule(snapshot) for rule in case.book_rules}
             rules["new_writes_are_kept"] = self._find_lost_writes(snapshot)
             rules["audits_continue"] = self._compare_audits(snapshot)
             rules["totals_continue"] = self._compare_totals(snapshot)

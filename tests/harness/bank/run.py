@@ -40,6 +40,10 @@ class Restore(Struct, frozen=True, kw_only=True):
     moment_ms: int
     """The moment that the command says it has restored."""
     limit_ms: int
+    earlier_ms: int
+    """No job may go back further than this restore point."""
+    deviations: dict[str, list[str]]
+    """The topics that the command has named for each cause."""
 
 
 class Evidence(Struct, frozen=True, kw_only=True):
@@ -52,16 +56,19 @@ class Evidence(Struct, frozen=True, kw_only=True):
     seed: int
 
     def case(self, restore: Restore) -> checks.Case:
+        fallen_back = restore.deviations.get("job_falls_back", ())
         return checks.Case(
             restored=read_restored(restore.home),
             source=self.source,
             diary=self.diary,
             moment_ms=restore.moment_ms,
             limit_ms=restore.limit_ms,
+            transfers_ms=restore.earlier_ms if books.RECEIPTS in fallen_back else restore.moment_ms,
+            lacks_latest=books.LATEST in restore.deviations.get("compacted", ()),
         )
 
     def reopen(self, restore: Restore, case: checks.Case) -> dict[str, list[str]]:
-        return continue_on(restore.home, case.restored, self.receipts_file, self.seed)
+        return continue_on(restore.home, case, self.receipts_file, self.seed)
 
 
 def run_bank(settings: Settings, s3: S3Server, home: Path, say: Callable[[str], None] = print) -> Evidence:
@@ -185,13 +192,22 @@ class _Run:
         limit_ms = min((moment for moment in moments if moment > moment_ms), default=now_ms())
         if at_ms is None:
             assert moment_ms >= moments[-1] >= self._backups.covered_ms, (report, moments, self._backups.covered_ms)
-        elif at_ms in moments:
-            assert moment_ms == at_ms, (at_ms, report)
         else:
-            # If compaction has destroyed the state of that time, the last point that was complete by then is restored.
-            earlier = [moment for moment in moments if moment < at_ms]
-            assert moment_ms in (at_ms, *earlier[-2:]), (at_ms, report, moments)
-            limit_ms = min(limit_ms, at_ms)
-        self._restores.append(Restore(home=home, at_ms=at_ms, moment_ms=moment_ms, limit_ms=limit_ms))
-        wanted = "the newest point" if at_ms is None else f"{at_ms}, {at_ms - moment_ms} ms after the restored moment"
+            assert moment_ms == at_ms, (at_ms, report)
+            if at_ms not in moments:
+                limit_ms = at_ms
+        # The last point before the moment may still have been read at that time.
+        earlier_ms = min([moment for moment in moments if moment < moment_ms][-2:], default=moment_ms)
+        deviations = {deviation["cause"]: deviation["topics"] for deviation in report["deviations"]}
+        self._restores.append(
+            Restore(
+                home=home,
+                at_ms=at_ms,
+                moment_ms=moment_ms,
+                limit_ms=limit_ms,
+                earlier_ms=earlier_ms,
+                deviations=deviations,
+            )
+        )
+        wanted = "the newest point" if at_ms is None else at_ms
         self._say(f"{home.name}: at {wanted}; {len(moments)} points; notices: {report['notices']}")

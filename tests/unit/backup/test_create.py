@@ -16,7 +16,7 @@ from harness.secured import AUTHORIZER
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
 from ottla.backup import requests
 from ottla.backup import store as store_module
-from ottla.backup.create import copies, offline, points, writer
+from ottla.backup.create import copies, offline, points, samples, writer
 from ottla.backup.create.announcement import Announcer
 from ottla.backup.create.copier import Copier
 from ottla.backup.create.points import PointMaker
@@ -310,10 +310,36 @@ async def test_records_that_were_deleted_before_their_copy_are_named(
 
         once_after(monkeypatch, PointMaker, "_catch_up", lambda: cluster.fill(4, 9))
         once_after(monkeypatch, PointMaker, "_read_cut", lambda: cluster.admin.delete_records({PARTITION: 7}))
-        overtaken = await backup.create()
+        overtaken = await backup.create(timeout_seconds=0)  # A second attempt would fail.
         assert backup.report.warnings == ["orders-0: offsets 4 to 6 were deleted before they were copied"]
         assert await backup.values(overtaken, TOPIC) == [value_of(7), value_of(8)]
+
+        async def trim_beyond_the_cut() -> None:
+            await cluster.fill(11, 13)
+            await cluster.admin.delete_records({PARTITION: 12})
+
+        once_after(monkeypatch, PointMaker, "_catch_up", lambda: cluster.fill(9, 11))
+        once_after(monkeypatch, PointMaker, "_read_cut", trim_beyond_the_cut)
+        state = state_of(await backup.create(timeout_seconds=0), TOPIC)
+        assert (state.start_offset, state.cut_offset, state.end_offset) == (12, 12, 12)
         assert len(await backup.values(first, TOPIC)) == 4
+
+
+async def test_a_following_backup_samples_the_offsets_between_its_points(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(samples, "PAUSE_SECONDS_MIN", 0.001)
+    monkeypatch.setattr(samples, "PAUSE_PER_SAMPLE_TIME", 0)
+    monkeypatch.setattr(samples, "CHANGES_MAX", 4)
+    async with backed_up(tmp_path) as (cluster, backup), backup.creator() as creator:
+        async with aclosing(creator.follow(1.0)) as followed:
+            first = await anext(followed)
+            await cluster.fill(0, 3)
+            second = await anext(followed)
+        assert first.samples == ()
+        assert 1 < len(second.samples) <= 5
+        assert [sample.changes[TOPIC].end_offsets for sample in second.samples if sample.changes] == [(3,)]
+        assert first.cut_ms <= second.samples[0].start_ms <= second.samples[-1].end_ms <= second.moment_ms
 
 
 async def test_a_key_does_not_outlive_a_tombstone_that_was_never_read(tmp_path: Path) -> None:

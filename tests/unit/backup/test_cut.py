@@ -99,7 +99,7 @@ def targets(points: list[Point], rng: Random, skew_ms: float) -> list[Target]:
     earliest_ms = min(START_MS + int(skew_ms) + 10, points[0].cut_ms)
     moments = [point.moment_ms for point in points]
     moments += [rng.randint(earliest_ms, points[-1].moment_ms) for _ in range(4)]
-    return [choose_target(points, moment_ms, lambda *_: ()) for moment_ms in moments]
+    return [choose_target(points, moment_ms) for moment_ms in moments]
 
 
 def simulate(seed: int, conditions: Conditions, interval_ms: float = 300) -> tuple[Cluster, list[Target]]:
@@ -153,7 +153,7 @@ def targets_in_long_outages(cluster: Cluster) -> list[Target]:
             if record.timestamp - previous_ms.get(record.key, record.timestamp) > 430_000:
                 moments.append(record.timestamp - 70_000)
             previous_ms[record.key] = record.timestamp
-    return [choose_target(cluster.points[-1:], moment_ms, lambda *_: ()) for moment_ms in moments]
+    return [choose_target(cluster.points[-1:], moment_ms) for moment_ms in moments]
 
 
 @pytest.mark.parametrize("seed", [2, 5])
@@ -178,7 +178,7 @@ def compact(log: list[bytes], end_offset: int) -> None:
 
 def test_a_delayed_marker_whose_decision_was_compacted_splits_nothing() -> None:
     cluster, _ = simulate(119, OUTAGES, interval_ms=400_000)
-    target = choose_target(cluster.points, cluster.points[0].cut_ms + 5000, lambda *_: ())
+    target = choose_target(cluster.points, cluster.points[0].cut_ms + 5000)
     for partition in DECISIONS:
         compact(cluster.logs[partition], target.floors[partition])
     with suppress(CutError):
@@ -213,7 +213,7 @@ def test_a_cut_is_exact_or_says_why_not(seed: int) -> None:
     found += targets_in_long_outages(cluster)[:4]
     # At these moments a restore point has not yet read the offsets of the transaction log.
     for point in cluster.points[:-1]:
-        found.append(choose_target(cluster.points, point.cut_ms + (5000 if has_outages else 5), lambda *_: ()))
+        found.append(choose_target(cluster.points, point.cut_ms + (5000 if has_outages else 5)))
     exact = [is_exact(cluster, target, conditions.skew_ms) for target in found]
     assert any(exact)
     for target in sorted(found, key=lambda target: [target.floors[partition] for partition in DECISIONS]):
@@ -224,7 +224,7 @@ def test_a_cut_is_exact_or_says_why_not(seed: int) -> None:
 
 def test_commits_without_decisions_take_linear_work() -> None:
     cluster, _ = simulate(1, Conditions(raise_epochs=True), interval_ms=1000)
-    target = choose_target(cluster.points[-1:], START_MS + 100, lambda *_: ())
+    target = choose_target(cluster.points[-1:], START_MS + 100)
     for partition in DECISIONS:
         compact(cluster.logs[partition], len(cluster.logs[partition]) // 2)
     with patch("ottla.backup.cut.order.Rank", wraps=Rank) as rank:

@@ -31,7 +31,9 @@ from ottla.metadata.image import CLUSTER_DEFAULT, ClusterImage, Provenance
 from ottla.model import TopicPartition
 from ottla.model.partitioning import partition_for
 from ottla.operations.errors import OperationError
-from ottla.records.batch import iter_headers
+from ottla.records.batch import iter_headers, read_header, verify_crc
+from ottla.records.cleaning import BatchCleaner, CleanedTransactions, CleaningRules
+from ottla.records.offset_map import OffsetMap
 from ottla.records.reader import Record, read_all_records
 from ottla.services.topic_machine import TopicRecord
 from ottla.storage.directories.checkpoint_files import read_offsets
@@ -159,6 +161,32 @@ async def test_logs_have_the_batches_and_the_indexes_that_a_recovery_builds(
         written = files_of(directory)
         rebuilt = {name: content for name, content in files_of(recovered).items() if name.suffix != ".snapshot"}
         assert {name: written.get(name) for name in rebuilt} == rebuilt
+
+
+async def test_tombstones_outlive_the_first_cleaning_however_old_their_horizon_is(
+    backup: BuiltBackup, data: Path
+) -> None:
+    def cleaned(batch: bytes, now_ms: int) -> bytes:
+        rules = CleaningRules(
+            now_ms=now_ms, delete_retention_ms=DAY_MS, upper_offset=9, decompressed_bytes_max=1000, last_records={}
+        )
+        known = OffsetMap(1024, 0)
+        known.latest_offset = 9
+        cleaner = BatchCleaner(rules, known, CleanedTransactions((), 0))
+        return bytes(cleaner.clean(read_header(batch), memoryview(batch)) or b"")
+
+    source = backup.topic("t", COMPACT)
+    source.append([(b"key", b"value")])
+    source.append([(b"other", b"value"), (b"key", None)], MOMENT_MS - 5)
+    stamped = cleaned(source.batches[1][1], MOMENT_MS)
+    source.batches[1] = (source.end, stamped)
+    await backup.write()
+    await backup.restore(data)
+    restored = batches_of(data, "t-0")[len(source.batches[0][1]) :]
+    verify_crc(restored, 0, read_header(restored))
+    a_year_later = MOMENT_MS + 365 * DAY_MS
+    assert len(list(read_all_records(cleaned(stamped, a_year_later)))) == 1
+    assert list(read_all_records(cleaned(restored, a_year_later))) == list(read_all_records(stamped))
 
 
 async def test_an_open_transaction_is_aborted(backup: BuiltBackup, data: Path) -> None:

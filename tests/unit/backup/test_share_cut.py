@@ -55,7 +55,7 @@ class History:
 
     def restore(self, at_ms):
         """Return the plan, and the offsets that each restored group will not get."""
-        target = choose_target(self.points, at_ms, lambda *_: [])
+        target = choose_target(self.points, at_ms)
         assert target.moment_ms == at_ms
         planner = Planner(target)
         for topic in target.topics:
@@ -151,7 +151,7 @@ def test_groups_begin_at_the_start_if_the_backup_has_no_share_state():
 
 def test_a_group_without_a_start_offset_is_named():
     history = History(Random(1), hidden=(CONSUMER_OFFSETS,))
-    reader = ShareGroupsReader(choose_target(history.points, STEPS, lambda *_: []))
+    reader = ShareGroupsReader(choose_target(history.points, STEPS))
     record = ShareRecord(SharePartitionKey("new", Uuid.ONE, 0), ShareSnapshot())
     batch = memoryview(build_batch([(STEPS, *encode_record(record))]))
     for _, header in iter_headers(batch):

@@ -9,7 +9,7 @@ from msgspec import json
 from msgspec.structs import replace
 
 from ottla.backup.cut import CutError, Plan, Planner, choose_target, moment_text
-from ottla.backup.layout import GroupOffset, PartitionState, Point, Slice, TopicState
+from ottla.backup.layout import GroupOffset, PartitionState, Point, Sample, TopicOffsets, TopicState
 from ottla.groups.records import CommittedOffset, OffsetKey, OffsetRecord, encode_record
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import CONSUMER_OFFSETS
@@ -29,18 +29,9 @@ def point(hour: int, cut: int, *, name: str = "orders", log_id: int = 1, start: 
     return Point(moment_ms=hour * HOUR, cut_ms=hour * HOUR + 50, topics=(topic,))
 
 
-def no_slices(log_id: int, start_offset: int, end_offset: int) -> list[Slice]:
-    return []
-
-
-def compacted_slices(log_id: int, start_offset: int, end_offset: int) -> list[Slice]:
-    place = {"chunk": "a", "position": 0, "size": 1, "crc32c": 0}
-    return [Slice(log_id=log_id, start_offset=start_offset, end_offset=end_offset, compacted_below=end_offset, **place)]
-
-
 def plan_at(points: list[Point], at_ms: int | None, records: list[tuple[float, bytes | None, bytes | None]]) -> Plan:
     """Plan the only partition, which has a batch for each hour, key and value."""
-    target = choose_target(points, at_ms, no_slices)
+    target = choose_target(points, at_ms)
     planner = Planner(target)
     scan = planner.scan(target.topics[0].name, 0)
     for offset, (hour, key, value) in enumerate(records):
@@ -51,7 +42,7 @@ def plan_at(points: list[Point], at_ms: int | None, records: list[tuple[float, b
 
 
 def test_a_moment_between_points_has_the_earlier_start_and_settings() -> None:
-    target = choose_target([point(10, 2), point(20, 9, start=7)], 15 * HOUR, no_slices)
+    target = choose_target([point(10, 2), point(20, 9, start=7)], 15 * HOUR)
     (topic,) = target.topics
     assert (target.moment_ms, target.floors) == (15 * HOUR, {ORDERS: 2})
     assert (topic.partitions[0].start_offset, topic.partitions[0].cut_offset) == (0, 9)
@@ -60,58 +51,29 @@ def test_a_moment_between_points_has_the_earlier_start_and_settings() -> None:
 
 def test_a_point_that_was_still_being_read_at_the_moment_is_not_a_floor() -> None:
     points = [point(10, 2), point(20, 5), point(30, 9)]
-    assert choose_target(points, 20 * HOUR + 10, no_slices).floors == {ORDERS: 2}
-    assert choose_target(points, 20 * HOUR + 60, no_slices).floors == {ORDERS: 5}
+    assert choose_target(points, 20 * HOUR + 10).floors == {ORDERS: 2}
+    assert choose_target(points, 20 * HOUR + 60).floors == {ORDERS: 5}
 
 
 @pytest.mark.parametrize(
-    ("later", "find_slices", "cause"),
-    [
-        (point(20, 9, name="other"), no_slices, "the topic orders was deleted"),
-        (point(20, 9, log_id=2, start=3), no_slices, "records of orders-0 were removed"),
-        (point(20, 9, log_id=2), no_slices, "orders-0 was copied again"),
-        (point(20, 9), compacted_slices, "orders-0 was compacted"),
-    ],
-    ids=["deleted", "removed", "copied again", "compacted"],
+    ("at_hour", "is_offline", "start", "floor", "ceiling"),
+    [(11, False, 0, 2, 4), (13, False, 1, 4, 7), (15, False, 3, 7, 9), (13, True, 1, 4, 9), (15, True, 1, 4, 9)],
 )
-def test_a_state_that_was_lost_gives_the_point_before_it(later: Point, find_slices, cause: str) -> None:
-    target = choose_target([point(10, 2), later], 15 * HOUR, find_slices)
-    assert (target.moment_ms, target.interval) == (10 * HOUR, None)
-    assert cause in target.notices[0]
+def test_the_samples_around_a_moment_bound_each_partition(
+    *, at_hour: int, is_offline: bool, start: int, floor: int, ceiling: int
+) -> None:
+    def sample(hour: int, start: int, end: int) -> Sample:
+        offsets = TopicOffsets(topic_id="orders", start_offsets=(start,), end_offsets=(end,))
+        return Sample(start_ms=hour * HOUR, end_ms=hour * HOUR + 5, changes={"orders": offsets})
 
-
-@pytest.mark.parametrize(("compacted_below", "restored_hour"), [(2, 15), (3, 10)])
-def test_a_compaction_before_the_earlier_point_loses_nothing(compacted_below: int, restored_hour: int) -> None:
-    (overlapping,) = compacted_slices(1, 0, 4)
-    found = [replace(overlapping, compacted_below=compacted_below)]
-    target = choose_target([point(10, 2), point(20, 9)], 15 * HOUR, lambda *_: found)
-    assert target.moment_ms == restored_hour * HOUR
-
-
-def test_a_lost_state_names_the_nearer_point_that_was_still_being_read() -> None:
-    target = choose_target([point(10, 2), point(20, 5), point(30, 9)], 20 * HOUR + 10, compacted_slices)
-    assert target.moment_ms == 10 * HOUR
-    restored, nearer = target.notices
-    assert f"{moment_text(10 * HOUR)} is restored" in restored
-    assert f"--at {moment_text(20 * HOUR)}" in nearer
-
-
-@pytest.mark.parametrize(("start", "restored_hour"), [(0, 15), (4, 10)], ids=["whole", "trimmed"])
-def test_a_new_topic_needs_all_its_records(start: int, restored_hour: int) -> None:
-    later = point(20, 9)
-    new = point(20, 9, name="new", log_id=2, start=start)
-    target = choose_target([point(10, 2), replace(later, topics=later.topics + new.topics)], 15 * HOUR, no_slices)
-    assert target.moment_ms == restored_hour * HOUR
-
-
-def test_a_lost_state_before_the_first_point_is_refused() -> None:
-    with pytest.raises(CutError, match="was compacted") as refusal:
-        choose_target([point(10, 2)], 5 * HOUR, compacted_slices)
-    assert "--at 1970-01-01T10:00:00.000Z" in refusal.value.fix
+    samples = (sample(12, 1, 4), sample(14, -1, -1) if is_offline else sample(14, 3, 7))
+    target = choose_target([point(10, 2), replace(point(20, 9, start=3), samples=samples)], at_hour * HOUR)
+    assert target.topics[0].partitions[0].start_offset == start
+    assert (target.floors[ORDERS], target.ceilings[ORDERS]) == (floor, ceiling)
 
 
 def test_a_moment_after_the_backup_gives_its_end_and_says_so() -> None:
-    target = choose_target([point(10, 2)], 15 * HOUR, no_slices)
+    target = choose_target([point(10, 2)], 15 * HOUR)
     assert f"ends at {moment_text(10 * HOUR)}" in target.notices[0]
 
 
@@ -154,7 +116,7 @@ def test_an_offset_in_a_deleted_topic_does_not_apply_to_its_successor(committed_
     (orders,) = point(10, 2).topics
     offsets = point(10, 1, name=CONSUMER_OFFSETS, log_id=2)
     topics = (replace(orders, topic_id=str(Uuid(bytes([1]) * 16))), *offsets.topics)
-    planner = Planner(choose_target([replace(offsets, topics=topics)], None, no_slices))
+    planner = Planner(choose_target([replace(offsets, topics=topics)], None))
     key = OffsetKey("group", "orders", 0)
     committed = CommittedOffset(2, -1, "", 0, topic_id=Uuid(bytes([committed_id]) * 16))
     planner.scan("orders", 0)
@@ -175,7 +137,7 @@ def test_no_group_is_ahead_of_its_log() -> None:
     ids=["a producer id for each transaction", "raised epochs"],
 )
 def test_a_scan_forgets_commits_that_cannot_matter(producer_ids: Sequence[int], marker_epoch: int, kept: int) -> None:
-    scan = Planner(choose_target([point(10, 400)], None, no_slices)).scan("orders", 0)
+    scan = Planner(choose_target([point(10, 400)], None)).scan("orders", 0)
     for minute, producer_id in enumerate(producer_ids):
         producer = {"producer_id": producer_id, "producer_epoch": 0, "base_sequence": 0, "transactional": True}
         scan.feed(build_batch([(0, None, b"")], base_offset=2 * minute, **producer))
@@ -192,13 +154,6 @@ def test_later_schemas_are_kept_up_to_the_first_deletion() -> None:
     plan = plan_at([point(10, 1, name="_schemas"), point(20, 4, name="_schemas")], 15 * HOUR, records)
     assert plan.partitions[TopicPartition("_schemas", 0)].end_offset == 2
     assert [notice.split(" from after the moment ")[1][:8] for notice in plan.notices] == ["restored", "left out"]
-
-
-def test_a_moment_before_the_first_point_is_refused_if_an_application_has_purged_its_input() -> None:
-    purged = point(10, 9, name="totals-by-user-repartition", start=7)
-    with pytest.raises(CutError, match="totals-by-user-repartition-0 were removed"):
-        choose_target([purged], 5 * HOUR, no_slices)
-    assert choose_target([point(10, 9, start=7)], 5 * HOUR, no_slices).moment_ms == 5 * HOUR
 
 
 def test_a_moment_before_all_records_is_refused() -> None:

@@ -11,12 +11,13 @@ from itertools import islice
 from typing import Final, Protocol
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.backup.create.batches import Batches, Comparison, compare, take_batches
 from ottla.backup.create.copies import Copies
 from ottla.backup.create.rate_limit import RateLimit
 from ottla.backup.create.settings import TopicSettings
-from ottla.backup.create.source import Source, Topics, TryAgain, all_of, by_leader
+from ottla.backup.create.source import EARLIEST, Source, Topics, TryAgain, all_of, by_leader
 from ottla.backup.create.writer import Writer
 from ottla.backup.errors import BackupError
 from ottla.backup.layout import LastBatch
@@ -181,6 +182,9 @@ class Copier(Struct, kw_only=True):
     async def _take(
         self, lane: _Lane, peer: Peer, partition: TopicPartition, result: PartitionData, *, is_first: bool
     ) -> None:
+        if result.error_code == ErrorCode.OFFSET_OUT_OF_RANGE and await self._skip_deleted(lane, partition):
+            self._finish_if_done(lane, peer, partition)
+            return
         if result.error_code:
             if result.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED:
                 self.source.denied.add(partition.topic)
@@ -219,6 +223,16 @@ class Copier(Struct, kw_only=True):
             self._append(lane, partition, batches, result.high_watermark)
         if partition in lane.pending:
             self._finish_if_done(lane, peer, partition)
+
+    async def _skip_deleted(self, lane: _Lane, partition: TopicPartition) -> bool:
+        """Continue at the log start offset if retention or a trim has moved it. Return False if it has not moved."""
+        topic = lane.goal.topics[partition.topic]
+        alone = replace(topic, leaders={partition.partition: topic.leaders[partition.partition]})
+        start_offset = (await self.source.offsets({partition.topic: alone}, EARLIEST))[partition]
+        if start_offset <= self.copies.logs[partition].start_offset:
+            return False
+        self.copies.advance_start(partition, start_offset, self.now_ms())
+        return True
 
     def _append(self, lane: _Lane, partition: TopicPartition, batches: Batches, high_watermark: int) -> None:
         settings = lane.goal.settings[partition.topic]

@@ -41,12 +41,23 @@ class Copies:
         for partition, start_offset in starts.items():
             topic_id = str(topics[partition.topic].topic_id)
             log = self.logs.get(partition)
-            if log is None or not self._is_continued(log, topic_id, start_offset, ends[partition]):
+            if log is None or not self._is_continued(log, topic_id, ends[partition]):
                 self._begin(partition, topic_id, start_offset, now_ms)
-            elif start_offset > log.start_offset:
-                is_deleted = log.last_batch is not None and log.last_batch.next_offset <= start_offset
-                last_batch = None if is_deleted else log.last_batch
-                self.logs[partition] = replace(log, start_offset=start_offset, last_batch=last_batch)
+            else:
+                self.advance_start(partition, start_offset, now_ms)
+
+    def advance_start(self, partition: TopicPartition, start_offset: int, now_ms: int) -> None:
+        """Follow the source's log start offset. If that has passed the end of the copy, a new one begins there."""
+        log = self.logs[partition]
+        if start_offset > log.end_offset:
+            if not is_trimmed_by_its_reader(log.topic):
+                deleted = f"offsets {log.end_offset} to {start_offset - 1}"
+                self._warn(f"{partition}: {deleted} were deleted before they were copied")
+            self._begin(partition, log.topic_id, start_offset, now_ms)
+        elif start_offset > log.start_offset:
+            is_deleted = log.last_batch is not None and log.last_batch.next_offset <= start_offset
+            last_batch = None if is_deleted else log.last_batch
+            self.logs[partition] = replace(log, start_offset=start_offset, last_batch=last_batch)
 
     def new_log_id(self) -> int:
         self.next_log_id += 1
@@ -118,16 +129,12 @@ class Copies:
             elif log.slice_count * _needed_share(log) > SMALL_SLICES_MAX + size / SMALL_SLICE_BYTES:
                 self.discard(partition, "its copy consists of too many small slices")
 
-    def _is_continued(self, log: LogCopy, topic_id: str, start_offset: int, end_offset: int) -> bool:
+    def _is_continued(self, log: LogCopy, topic_id: str, end_offset: int) -> bool:
         partition = TopicPartition(log.topic, log.partition)
         if log.topic_id != topic_id:
             self._warn(f"{partition} is copied again: its topic was recreated")
         elif end_offset < log.end_offset:
             self._warn(f"{partition} is copied again: it ends at {end_offset}, and its copy at {log.end_offset}")
-        elif start_offset > log.end_offset:
-            if not is_trimmed_by_its_reader(log.topic):
-                deleted = f"offsets {log.end_offset} to {start_offset - 1}"
-                self._warn(f"{partition}: {deleted} were deleted before they were copied")
         else:
             return True
         return False

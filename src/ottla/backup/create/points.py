@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from ottla.backup.create.copier import Copier, Goal
-from ottla.backup.create.missed import last_copied, missed_records
+from ottla.backup.create.missed import is_trimmed_by_its_reader, last_copied, missed_records
 from ottla.backup.create.offline import OfflinePartitions
 from ottla.backup.create.settings import (
     TopicSettings,
@@ -35,7 +35,7 @@ from ottla.backup.create.source import (
 from ottla.backup.create.stages import in_stages
 from ottla.backup.create.transactions import wait_for_markers
 from ottla.backup.create.visibility import describe_hidden, hidden_topics, hidden_transactions
-from ottla.backup.layout import Acl, Entry, GroupOffset, PartitionState, Point, TopicState
+from ottla.backup.layout import Acl, Entry, GroupOffset, PartitionState, Point, Sample, TopicState
 from ottla.backup.offline import offline_omissions
 from ottla.backup.topic_selection import is_selected, selection_omissions
 from ottla.client import Admin
@@ -58,7 +58,8 @@ class _Cut(Struct, kw_only=True):
 class PointMaker:
     """Makes one restore point, in as many attempts as it takes."""
 
-    def __init__(self, admin: Admin, copier: Copier, timeout_seconds: float) -> None:
+    def __init__(self, admin: Admin, copier: Copier, timeout_seconds: float, samples: tuple[Sample, ...]) -> None:
+        self._samples = samples
         self._admin = admin
         self._copier = copier
         self._source = copier.source
@@ -118,6 +119,7 @@ class PointMaker:
             last_copied=last_copied(previous, self._source.denied),
             missed=missed_records(previous, topics, cut.moment_ms),
             excluded_topics=tuple(sorted(name for name in names if not is_selected(self._source.selection, name))),
+            samples=self._samples,
         )
         return await self._copier.writer.append_entry(self._copies, point)
 
@@ -251,6 +253,12 @@ class PointMaker:
         log = self._copies.logs[partition]
         cut_offset = cut.cuts[partition]
         end_offset = cut.ends[partition]
+        if cut.starts[partition] < log.start_offset:
+            # Retention has overtaken the copy. That concerns no other partition, unless a reader needs the records.
+            if is_trimmed_by_its_reader(partition.topic):
+                raise TryAgain(f"{partition} was trimmed before it was copied")
+            cut_offset = max(cut_offset, log.start_offset)
+            end_offset = max(end_offset, log.start_offset)
         if not log.start_offset <= cut_offset <= end_offset:
             raise TryAgain(f"the high watermark of {partition} has moved backwards")
         if self._copier.compacted_below.get(log.log_id, 0) > cut_offset:

@@ -11,6 +11,7 @@ from ottla.backup.create.copier import Copier, Observer
 from ottla.backup.create.copies import Copies
 from ottla.backup.create.points import PointMaker
 from ottla.backup.create.rate_limit import RateLimit
+from ottla.backup.create.samples import Sampler
 from ottla.backup.create.source import Source, TryAgain
 from ottla.backup.create.writer import ConflictError, Writer
 from ottla.backup.errors import BackupError, DamageError, UnavailableError
@@ -50,6 +51,7 @@ class Creator:
         self._store = store
         self._admin = admin
         self._source = Source(cluster)
+        self.sampler = Sampler(self._source, options.now_ms)
         self._observer = observer
         self._options = options
         self._is_full = options.is_full
@@ -79,6 +81,7 @@ class Creator:
             else:
                 break
         self._is_full = False
+        self.sampler.clear()
         self.previous_moment_ms = previous_moment_ms
         is_first = previous_moment_ms is None
         has_refused = self._store.refuses_conditions and not had_refused
@@ -100,7 +103,7 @@ class Creator:
             except UnavailableError as error:
                 self._observer.warn(f"{error}; trying again")
                 yield error
-            await asyncio.sleep(due - loop.time())
+            await self.sampler.sample_until(due)
 
     async def aclose(self) -> None:
         """Drop what no entry has yet. The next restore point continues from the bucket's newest entry."""
@@ -178,7 +181,7 @@ class Creator:
         return None
 
     async def _attempt_until_done(self, copier: Copier, retries: "_RetryTimeout") -> Entry:
-        maker = PointMaker(self._admin, copier, self._options.timeout_seconds)
+        maker = PointMaker(self._admin, copier, self._options.timeout_seconds, tuple(self.sampler.samples))
         while True:
             copied_before = copier.copied_bytes
             try:

@@ -25,11 +25,13 @@ The modules use these terms:
     horizon          one minute after the moment; nothing restored can depend on later decisions
     hole             offsets without records, which compaction has removed
 
-``target`` chooses the restore points, ``scan`` reads each partition, and ``planner`` moves the cut.
+``target`` chooses the restore points, ``scan`` reads each partition, and ``planner`` moves the cut. Between two points,
+``survey`` first gathers the evidence with which ``topics``, ``derived`` and ``jobs`` decide what belongs to the moment.
 """
 
 from ottla.backup.cut.errors import CutError
-from ottla.backup.cut.planner import PartitionPlan, Plan, Planner
+from ottla.backup.cut.partition_plan import PartitionPlan
+from ottla.backup.cut.planner import Plan, Planner
 from ottla.backup.cut.scan import PartitionScan
 from ottla.backup.cut.target import Target, choose_target, moment_text
 

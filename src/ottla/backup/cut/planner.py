@@ -12,58 +12,30 @@ that it took to read the offsets of the restore point. Transactions that are ope
 
 from collections import defaultdict
 from collections.abc import Mapping
+from collections.abc import Set as AbstractSet
 from functools import partial
 from typing import Final
 
 from msgspec import Struct
 
-from ottla.backup.cut.errors import CutError
+from ottla.backup.cut.errors import CutError, UndecidedError
 from ottla.backup.cut.group_offsets import GroupOffsetsReader
+from ottla.backup.cut.partition_plan import NewMarker, PartitionPlan
 from ottla.backup.cut.scan import BatchReader, PartitionScan
 from ottla.backup.cut.schemas import SCHEMAS_TOPIC, LaterSchemasReader
 from ottla.backup.cut.share_groups import ShareGroupsReader, ShareProgress
 from ottla.backup.cut.target import Target, moment_text
 from ottla.backup.cut.transaction_log import NOT_COMPLETE, History, TransactionLogReader
 from ottla.backup.cut.transactions import Transactions
+from ottla.backup.deviations import Cause, deviations_of
 from ottla.groups.records import NO_LEADER_EPOCH, CommittedOffset, OffsetKey
 from ottla.model import TopicPartition, Uuid
 from ottla.model.counts import count_text
-from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
+from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
-from ottla.records.control import EndTransaction, end_transaction_batch
 
 _PRODUCER_ID_GAP: Final = 1_000_000
 """Producers of the source may still be running, with ids that are in no restored log."""
-
-
-class NewMarker(Struct, frozen=True, kw_only=True):
-    producer_id: int
-    producer_epoch: int
-    committed: bool
-
-
-class PartitionPlan(Struct, frozen=True, kw_only=True):
-    """The batches that start below ``end_offset`` are restored. The markers follow them."""
-
-    end_offset: int
-    new_markers: tuple[NewMarker, ...]
-    leader_epoch: int
-    timestamp: int
-
-    def markers(self, base_offset: int) -> bytes:
-        """Return the control batches that end the open transactions, for a log that ends at ``base_offset``."""
-        return b"".join(
-            end_transaction_batch(
-                # The new cluster's coordinators begin with epoch 0, and must not be fenced.
-                EndTransaction(committed=marker.committed, coordinator_epoch=0),
-                producer_id=marker.producer_id,
-                producer_epoch=marker.producer_epoch,
-                timestamp=self.timestamp,
-                base_offset=offset,
-                leader_epoch=self.leader_epoch,
-            )
-            for offset, marker in enumerate(self.new_markers, base_offset)
-        )
 
 
 class Plan(Struct, frozen=True, kw_only=True):
@@ -71,7 +43,10 @@ class Plan(Struct, frozen=True, kw_only=True):
     group_offsets: Mapping[OffsetKey, CommittedOffset]
     share_progress: tuple[ShareProgress, ...]
     next_producer_id: int
+    deviations: Mapping[Cause, AbstractSet[str]]
+    """Those of the target, and those that the cut adds."""
     notices: tuple[str, ...]
+    """They include the deviations."""
 
 
 class Planner:
@@ -106,7 +81,9 @@ class Planner:
     def finish(self) -> Plan:
         """Return the plan. Raises ``CutError``."""
         self._check_not_empty()
-        transactions = Transactions(self._target, self._scans, self._histories())
+        settled = self._target.fallback.partitions
+        scans = {partition: scan for partition, scan in self._scans.items() if partition not in settled}
+        transactions = Transactions(self._target, scans, self._histories())
         ends = {partition: scan.certain_offset for partition, scan in self._scans.items()}
         if self._later_schemas.restored:
             ends[TopicPartition(SCHEMAS_TOPIC, 0)] = self._later_schemas.end_offset
@@ -114,19 +91,24 @@ class Planner:
         group_offsets, group_notices = self._offsets_within(ends)
         share_progress, share_notices = self._share_groups.progress_within(ends)
         highest_producer_id = max((scan.highest_producer_id for scan in self._scans.values()), default=0)
+        uncertain = self._uncertain_times(ends, transactions)
+        known = self._target.deviations
+        deviations = {cause: {*known.get(cause, ()), *uncertain.get(cause, ())} for cause in Cause}
         return Plan(
             partitions={
-                partition: self._partition_plan(partition, end, transactions) for partition, end in ends.items()
+                partition: settled.get(partition) or self._partition_plan(partition, end, transactions)
+                for partition, end in ends.items()
             },
             group_offsets=group_offsets,
             share_progress=share_progress,
             next_producer_id=highest_producer_id + _PRODUCER_ID_GAP,
+            deviations=deviations,
             notices=(
                 *self._check_whole(transactions),
-                *_unknown_time_notices(transactions),
+                *map(str, deviations_of(deviations)),
                 *group_notices,
                 *share_notices,
-                *self._timestamp_notices(ends),
+                *self._schema_notices(),
             ),
         )
 
@@ -142,7 +124,7 @@ class Planner:
     def _close(self, ends: dict[TopicPartition, int], transactions: Transactions) -> None:
         """Apply the rules to ``ends``."""
         while True:
-            for key, committed in self._group_offsets().items():
+            for key, committed in self.group_offsets().items():
                 scan = self._scans.get(TopicPartition(key.topic, key.partition))
                 if scan is not None and committed.offset <= scan.scanned_offset:
                     ends[scan.partition] = max(ends[scan.partition], committed.offset)
@@ -162,7 +144,7 @@ class Planner:
     def _check_not_empty(self) -> None:
         """Refuse a moment before the first restore point and all of its records, such as one with a mistyped year."""
         interval = self._target.interval
-        if interval is None or interval.start_ms is not None:
+        if interval is None or interval.earlier is not None:
             return
         if any(scan.certain_offset > scan.state.start_offset for scan in self._scans.values()):
             return
@@ -185,14 +167,16 @@ class Planner:
                 f"only some of its partitions: {shown_names(uncertain)}"
             )
             return [notice]
-        raise CutError(
+        raise UndecidedError(
             f"the transactions at {moment_text(self._target.moment_ms)} cannot be restored whole: the markers of the "
             f"producers {shown_names(uncertain)} do not match the times in __transaction_state. The brokers' clocks "
             "disagreed, an outage delayed the markers, or that topic was compacted before it was copied",
             "choose another moment with --at; `ottla backup list` shows the restore points.",
+            uncertain,
         )
 
-    def _group_offsets(self) -> dict[OffsetKey, CommittedOffset]:
+    def group_offsets(self) -> dict[OffsetKey, CommittedOffset]:
+        """Return the offsets as they were committed, also those in partitions that were not scanned."""
         offsets = {
             OffsetKey(listed.group, listed.topic, listed.partition): CommittedOffset(
                 listed.offset, NO_LEADER_EPOCH, listed.metadata, self._target.moment_ms
@@ -201,6 +185,9 @@ class Planner:
         }
         for reader in self._group_readers.values():
             offsets.update(reader.offsets())
+        fallback = self._target.fallback
+        offsets = {key: committed for key, committed in offsets.items() if key.group_id not in fallback.groups}
+        offsets.update(fallback.group_offsets)
         return {key: committed for key, committed in offsets.items() if self._is_of_restored_topic(key, committed)}
 
     def _is_of_restored_topic(self, key: OffsetKey, committed: CommittedOffset) -> bool:
@@ -212,7 +199,7 @@ class Planner:
         """Return the offsets of the restored partitions, none beyond its end, and notices for those out of range."""
         offsets = {}
         ahead, behind = set[str](), set[str]()
-        for key, committed in self._group_offsets().items():
+        for key, committed in self.group_offsets().items():
             partition = TopicPartition(key.topic, key.partition)
             if partition not in ends:
                 continue
@@ -242,23 +229,18 @@ class Planner:
             end_offset=end, new_markers=markers, leader_epoch=scan.leader_epoch, timestamp=self._target.moment_ms
         )
 
-    def _timestamp_notices(self, ends: Mapping[TopicPartition, int]) -> list[str]:
-        notices = []
-        if topics := sorted({scan.partition.topic for scan in self._scans.values() if scan.has_old_timestamps}):
-            notices.append(
-                "these topics may have records from after the moment, because their timestamps are older than the time "
-                f"of writing (a restore point is exact): {shown_names(topics)}"
-            )
-        uncertain = {
-            scan.partition.topic for scan in self._scans.values() if scan.ambiguous_end_offset > ends[scan.partition]
+    def _uncertain_times(self, ends: Mapping[TopicPartition, int], transactions: Transactions) -> dict[Cause, set[str]]:
+        scans = [scan for scan in self._scans.values() if scan.partition.topic not in INTERNAL_TOPICS]
+        return {
+            Cause.LATER_RECORDS: {scan.partition.topic for scan in scans if scan.has_old_timestamps},
+            Cause.EARLIER_RECORDS: {
+                scan.partition.topic for scan in scans if scan.ambiguous_end_offset > ends[scan.partition]
+            },
+            Cause.LAST_TRANSACTION: set(transactions.topics_of_unknown_time()),
         }
-        uncertain.discard(TRANSACTION_STATE)  # It is not restored, and its cut offsets are read later than the others.
-        if uncertain:
-            notices.append(
-                "these topics may lack records from before the moment, which their connectors and applications do not "
-                "write again, because their timestamps are out of order or in the future (a restore point is exact): "
-                f"{shown_names(sorted(uncertain))}"
-            )
+
+    def _schema_notices(self) -> list[str]:
+        notices = []
         if self._later_schemas.restored:
             schemas = count_text(self._later_schemas.restored, "schema version")
             notices.append(f"{schemas} from after the moment restored too, so that no id is given to another schema")
@@ -266,14 +248,3 @@ class Planner:
             schemas = count_text(self._later_schemas.left_out, "schema version")
             notices.append(f"{schemas} from after the moment left out: restart producers that remember their ids")
         return notices
-
-
-def _unknown_time_notices(transactions: Transactions) -> list[str]:
-    topics = transactions.topics_of_unknown_time()
-    if not topics:
-        return []
-    notice = (
-        "these topics may lack a producer's last transaction from before the moment, because the backup does not tell "
-        f"when it was committed (a restore point is exact): {shown_names(topics)}"
-    )
-    return [notice]

@@ -13,6 +13,8 @@ from ottla.records.control import EndTransaction, read_end_transaction
 
 HORIZON_MS: Final = 60_000
 """Nothing before a moment depends on a transaction that is decided this much later, even if clocks disagree."""
+LATENESS_MS_MAX: Final = 1000
+"""How long after its timestamp a batch is expected to be appended, or a marker after its decision."""
 _PARTS_BEFORE_CUT: Final = 32
 """How many of a producer's commits before the cut are kept, to match their timestamps with the transaction log."""
 _IDLE_MS_MAX: Final = 3_600_000
@@ -79,7 +81,7 @@ class PartitionScan:
         self.highest_producer_id = NO_PRODUCER_ID
         self.leader_epoch = 0
         self.has_old_timestamps = False
-        """True if a batch that was chosen by its timestamp was written long after that time."""
+        """True if a batch that was chosen by its timestamp is known to have been written long after that time."""
         self.ambiguous_end_offset = 0
         """The end of the last batch that may precede the moment, although the timestamps do not prove it."""
         self.commits: OrderedDict[int, deque[Commit]] = OrderedDict()
@@ -95,6 +97,11 @@ class PartitionScan:
         """The last committed part of each producer id, since the last hole in the offsets."""
         self._empty_commits: dict[int, Marker] = {}
         """Each producer's last commit marker, if that one has no batches."""
+        self._ceiling = target.ceilings[partition]
+        self._gap = target.gaps.get(partition)
+        self._ends_at_gap = False
+        self._appended_ms = target.interval.before.start_ms if target.interval else 0
+        """A time before which the next batch above the floor cannot have been appended."""
         self._is_after_moment = False
         self._has_later_marker = False
         self._is_after_horizon = False
@@ -102,7 +109,7 @@ class PartitionScan:
     @property
     def is_done(self) -> bool:
         """Return True if the remaining batches cannot change the plan."""
-        return self._is_after_horizon and not self._open
+        return self._ends_at_gap or (self._is_after_horizon and not self._open)
 
     def feed(self, batches: bytes | memoryview) -> None:
         """Take whole batches. Raises ``CorruptRecord``."""
@@ -112,6 +119,9 @@ class PartitionScan:
             if next_offset <= self.scanned_offset:
                 continue
             if header.base_offset >= self.state.end_offset or self.is_done:
+                return
+            if self._gap is not None and self.scanned_offset <= self._gap < next_offset and self._open:
+                self._end_at_gap()
                 return
             follows_hole = header.base_offset > self.scanned_offset
             if follows_hole:
@@ -142,6 +152,11 @@ class PartitionScan:
         ]
         return sorted(found, key=lambda part: part.start_offset)
 
+    def _end_at_gap(self) -> None:
+        """Stop here: the marker of an open transaction may be missing, and its producer's next one could commit it."""
+        self._ends_at_gap = True
+        self.certain_offset = min(self.certain_offset, self.scanned_offset)
+
     def _record_hole(self) -> None:
         for part in self._last_committed.values():
             part.precedes_hole = True
@@ -150,7 +165,7 @@ class PartitionScan:
     def _compare_with_moment(self, header: BatchHeader) -> None:
         """Advance ``certain_offset`` up to the first batch that is newer than the moment."""
         interval = self._target.interval
-        if interval is None or header.next_offset > self.state.cut_offset:
+        if interval is None or header.next_offset > self._ceiling:
             return
         timestamp = header.max_timestamp
         if timestamp > interval.end_ms + HORIZON_MS and not header.is_control:
@@ -170,9 +185,14 @@ class PartitionScan:
             if timestamp < self._target.moment_ms - HORIZON_MS and not self._has_later_marker:
                 self._record_ambiguous_time(header)
             return
-        self.certain_offset = header.next_offset
-        if interval.start_ms is not None and timestamp < interval.start_ms - HORIZON_MS and not header.is_transactional:
+        if header.is_control:
+            self.has_old_timestamps = False
+        elif header.is_transactional:
+            return  # Its commit gives its time. A later job's output is not even restored as aborted records.
+        elif header.record_count and timestamp < self._appended_ms - LATENESS_MS_MAX:
             self.has_old_timestamps = True
+        self.certain_offset = header.next_offset
+        self._appended_ms = max(self._appended_ms, timestamp)
 
     def _record_ambiguous_time(self, header: BatchHeader) -> None:
         # The marker of a transaction gives its time.

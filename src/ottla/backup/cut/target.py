@@ -1,26 +1,29 @@
 """Chooses the restore points for a moment, and with them the range in which each partition is cut."""
 
 from bisect import bisect_left
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Set as AbstractSet
 from datetime import UTC, datetime, timedelta
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.backup.cut.errors import CutError
-from ottla.backup.layout import REPARTITION_SUFFIX, PartitionState, Point, Slice, TopicState
+from ottla.backup.cut.interval import Interval, interval_around
+from ottla.backup.cut.partition_plan import PartitionPlan
+from ottla.backup.deviations import Cause
+from ottla.backup.layout import PartitionState, Point, TopicState
+from ottla.groups.records import CommittedOffset, OffsetKey
 from ottla.model import TopicPartition
-from ottla.model.internal_topics import SHARE_GROUP_STATE
-
-FindSlices = Callable[[int, int, int], Sequence[Slice]]
-"""Returns the slices of a log id from a start offset to an end offset."""
+from ottla.model.internal_topics import INTERNAL_TOPICS, SHARE_GROUP_STATE
 
 
-class Interval(Struct, frozen=True, kw_only=True):
-    """The times of the restore points before and after a moment. Before the first point, ``start_ms`` is None."""
+class Fallback(Struct, frozen=True, kw_only=True):
+    """The partitions and groups that are restored as of the earlier restore point (``jobs``)."""
 
-    start_ms: int | None
-    end_ms: int
+    partitions: Mapping[TopicPartition, PartitionPlan] = {}
+    groups: frozenset[str] = frozenset()
+    group_offsets: Mapping[OffsetKey, CommittedOffset] = {}
 
 
 class Target(Struct, frozen=True, kw_only=True):
@@ -31,42 +34,48 @@ class Target(Struct, frozen=True, kw_only=True):
     """The source of ACLs, quotas and other state that is not in a log."""
     topics: tuple[TopicState, ...]
     floors: Mapping[TopicPartition, int]
-    """The offsets below which batches are known to precede the moment. Timestamps decide up to ``cut_offset``."""
+    """The offsets below which batches are known to precede the moment."""
+    ceilings: Mapping[TopicPartition, int]
+    """The offsets from which batches are known to follow the moment. Timestamps decide between the two."""
     interval: Interval | None = None
     """None if the moment is that of a restore point."""
+    gaps: Mapping[TopicPartition, int] = {}
+    """The offsets at which the copies of some partitions were interrupted, so that markers may be missing."""
+    fallback: Fallback = Fallback()
     pruned_share_state: frozenset[int] = frozenset()
     """The partitions of ``__share_group_state`` that end at the earlier restore point, or are empty without one."""
+    deviations: Mapping[Cause, AbstractSet[str]] = {}
     notices: tuple[str, ...] = ()
 
 
-def choose_target(points: Sequence[Point], at_ms: int | None, find_slices: FindSlices) -> Target:
-    """Return the newest exact state at or before ``at_ms``; without it, the newest one. Raises ``CutError``."""
+def choose_target(points: Sequence[Point], at_ms: int | None) -> Target:
+    """Return the state at ``at_ms``; without it, the newest one. Raises ``CutError``.
+
+    Between two points it has the topics of the later one, until ``topics_at_moment`` has the evidence to choose.
+    """
     if not points:
         raise CutError("the backup has no restore point", "run `ottla backup create` until it finishes.")
     newest = points[-1]
     if at_ms is None:
-        return _at_point(newest)
+        return at_point(newest)
     if at_ms > newest.moment_ms:
-        return _at_point(newest, f"the backup ends at {moment_text(newest.moment_ms)}, before {moment_text(at_ms)}")
+        target = at_point(newest)
+        return replace(
+            target,
+            deviations={
+                **target.deviations,
+                Cause.BACKUP_ENDS: {topic.name for topic in newest.topics} - INTERNAL_TOPICS,
+            },
+            notices=(f"the backup ends at {moment_text(newest.moment_ms)}, before {moment_text(at_ms)}",),
+        )
     index = bisect_left(points, at_ms, key=lambda point: point.moment_ms)
     later = points[index]
     if later.moment_ms == at_ms:
-        return _at_point(later)
-    passed_over = []
+        return at_point(later)
     if index > 0 and points[index - 1].cut_ms > at_ms:
+        # That point was still being read at the moment, and may have later records.
         index -= 1
-        passed_over.append(
-            "a nearer restore point was still being read at that moment, and may have later records; "
-            f"to restore it, use --at {moment_text(points[index].moment_ms)}"
-        )
-    earlier = points[index - 1] if index > 0 else None
-    loss = _loss_between(earlier, later, find_slices)
-    if loss is None:
-        return _between(earlier, later, at_ms)
-    reason = f"the backup lacks the state of {moment_text(at_ms)}, because {loss}"
-    if earlier is None:
-        raise CutError(reason, f"the oldest restore point is --at {moment_text(points[0].moment_ms)}.")
-    return _at_point(earlier, f"{reason}; the restore point {moment_text(earlier.moment_ms)} is restored", *passed_over)
+    return between(points[index - 1] if index > 0 else None, later, at_ms)
 
 
 def moment_text(moment_ms: int) -> str:
@@ -75,75 +84,21 @@ def moment_text(moment_ms: int) -> str:
     return moment.isoformat(timespec="milliseconds").replace("+00:00", "Z")
 
 
-def _at_point(point: Point, *notices: str) -> Target:
-    floors = {
-        TopicPartition(topic.name, index): partition.cut_offset
-        for topic in point.topics
-        for index, partition in enumerate(topic.partitions)
-    }
-    return Target(moment_ms=point.moment_ms, point=point, topics=point.topics, floors=floors, notices=notices)
+def at_point(point: Point) -> Target:
+    cuts = {partition: state.cut_offset for partition, state in partitions_of(point.topics).items()}
+    offline = {topic.name for topic in point.topics if any(state.is_offline for state in topic.partitions)}
+    return Target(
+        moment_ms=point.moment_ms,
+        point=point,
+        topics=point.topics,
+        floors=cuts,
+        ceilings=cuts,
+        deviations={Cause.OFFLINE: offline},
+    )
 
 
-def _loss_between(earlier: Point | None, later: Point, find_slices: FindSlices) -> str | None:
-    """Return why records that were written between two points may have been removed before they were copied."""
-    later_topics = {topic.name: topic for topic in later.topics}
-    floors: dict[int, int] = {}
-    for topic in earlier.topics if earlier else ():
-        successor = later_topics.get(topic.name)
-        if successor is None or successor.topic_id != topic.topic_id:
-            return f"the topic {topic.name} was deleted before the next restore point"
-        if topic.name == SHARE_GROUP_STATE:
-            continue
-        for index, (before, after) in enumerate(zip(topic.partitions, successor.partitions, strict=False)):
-            if after.log_id != before.log_id and after.start_offset > before.end_offset:
-                return f"records of {topic.name}-{index} were removed before they were copied"
-            if after.log_id != before.log_id:
-                return f"{topic.name}-{index} was copied again from its start for the next restore point"
-            floors[before.log_id] = before.cut_offset
-    return _loss_in_logs(later, floors, find_slices, is_first=earlier is None)
-
-
-def _loss_in_logs(later: Point, floors: Mapping[int, int], find_slices: FindSlices, *, is_first: bool) -> str | None:
-    """Return which log lacks records from its floor on. ``floors`` has the log ids of the earlier point."""
-    for topic in later.topics:
-        if topic.name == SHARE_GROUP_STATE:
-            continue
-        for index, partition in enumerate(topic.partitions):
-            lacks_start = partition.log_id not in floors and partition.start_offset > 0
-            if lacks_start and not is_first:
-                return f"records of the new partition {topic.name}-{index} were removed before they were copied"
-            # No backup has what retention deleted before it began, but an application still needed these records.
-            if lacks_start and topic.name.endswith(REPARTITION_SUFFIX):
-                return f"records of {topic.name}-{index} were removed before they were copied"
-            floor = floors.get(partition.log_id, partition.start_offset)
-            if floor >= partition.cut_offset:
-                continue
-            slices = find_slices(partition.log_id, floor, partition.cut_offset)
-            if any(found.compacted_below > floor for found in slices):
-                return f"{topic.name}-{index} was compacted before it was copied"
-    return None
-
-
-def _between(earlier: Point | None, later: Point, at_ms: int) -> Target:
-    """Take the logs from the later point, and their starts and all settings from the earlier one."""
-    earlier_topics = {topic.name: topic for topic in earlier.topics} if earlier else {}
-    topics = []
-    floors = {}
-    pruned: dict[int, PartitionState] = {}
-    for topic in later.topics:
-        before = earlier_topics.get(topic.name, replace(topic, partitions=()))
-        partitions = list(topic.partitions)
-        for index, partition in enumerate(topic.partitions):
-            floor = partition.start_offset
-            if index < len(before.partitions):
-                floor = before.partitions[index].cut_offset
-                partitions[index] = replace(partition, start_offset=before.partitions[index].start_offset)
-            floors[TopicPartition(topic.name, index)] = floor
-        if topic.name == SHARE_GROUP_STATE:
-            # Brokers prune it every few minutes. That is no reason to restore all other topics to an earlier time.
-            pruned = _before_pruning(before, topic)
-            partitions = [pruned.get(index, partition) for index, partition in enumerate(partitions)]
-        topics.append(replace(before, partitions=tuple(partitions)))
+def between(earlier: Point | None, later: Point, at_ms: int) -> Target:
+    """Take the logs from the later point, and all settings from the earlier one."""
     point = earlier or later
     notices = [f"topic settings, ACLs and quotas are those of the restore point {moment_text(point.moment_ms)}"]
     if earlier is None:
@@ -154,15 +109,65 @@ def _between(earlier: Point | None, later: Point, at_ms: int) -> Target:
         if point.group_offsets:
             reason = f"the backup lacks the group offsets of {moment_text(at_ms)}"
             raise CutError(reason, f"the oldest restore point is --at {moment_text(later.moment_ms)}.")
-    return Target(
+    target = Target(
         moment_ms=at_ms,
         point=point,
-        topics=tuple(topics),
-        floors=floors,
-        interval=Interval(start_ms=earlier.moment_ms if earlier else None, end_ms=max(later.moment_ms, later.cut_ms)),
-        pruned_share_state=frozenset(pruned),
+        topics=(),
+        floors={},
+        ceilings={},
+        interval=interval_around(at_ms, earlier, later),
         notices=tuple(notices),
     )
+    earlier_topics = {(topic.name, topic.topic_id): topic for topic in earlier.topics} if earlier else {}
+    topics = []
+    for topic in later.topics:
+        before = earlier_topics.get((topic.name, topic.topic_id), replace(topic, partitions=()))
+        partitions = list(topic.partitions)
+        for index, state in enumerate(before.partitions[: len(partitions)]):
+            partitions[index] = _continued(state, partitions[index])
+        if topic.name == SHARE_GROUP_STATE:
+            # Brokers prune it every few minutes, and its records are changes to the state before them.
+            pruned = _before_pruning(before, topic)
+            partitions = [pruned.get(index, state) for index, state in enumerate(partitions)]
+            target = replace(target, pruned_share_state=frozenset(pruned))
+        topics.append(replace(before, partitions=tuple(partitions)))
+    return with_topics(target, topics)
+
+
+def with_topics(target: Target, topics: Iterable[TopicState]) -> Target:
+    """Return a target between two points with these copies, bounded by the observations around the moment."""
+    assert target.interval is not None
+    bounded = []
+    floors = {}
+    ceilings = {}
+    for topic in topics:
+        states = []
+        for index, state in enumerate(topic.partitions):
+            partition = TopicPartition(topic.name, index)
+            before = target.interval.before.offsets(topic.topic_id, partition)
+            if before is None:
+                before = range(0)
+            after = target.interval.after.offsets(topic.topic_id, partition)
+            start = min(max(state.start_offset, before.start), state.cut_offset)
+            floors[partition] = min(max(start, before.stop), state.cut_offset)
+            ceiling = state.cut_offset if after is None else min(after.stop, state.cut_offset)
+            ceilings[partition] = max(ceiling, floors[partition])
+            states.append(replace(state, start_offset=start))
+        bounded.append(replace(topic, partitions=tuple(states)))
+    return replace(target, topics=tuple(bounded), floors=floors, ceilings=ceilings)
+
+
+def partitions_of(topics: Iterable[TopicState]) -> dict[TopicPartition, PartitionState]:
+    return {
+        TopicPartition(topic.name, index): state for topic in topics for index, state in enumerate(topic.partitions)
+    }
+
+
+def _continued(before: PartitionState, after: PartitionState) -> PartitionState:
+    """Return a partition from the earlier point on. It ends there if the later point has another log."""
+    if before.log_id == after.log_id:
+        return replace(after, start_offset=before.start_offset)
+    return before
 
 
 def _before_pruning(earlier: TopicState, later: TopicState) -> dict[int, PartitionState]:

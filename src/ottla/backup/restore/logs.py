@@ -12,9 +12,12 @@ from ottla.config.log import LogConfig
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import (
     BATCH_OVERHEAD,
+    DELETE_HORIZON_FLAG,
+    HEADER,
     TRANSACTIONAL_FLAG,
     BatchHeader,
     Buffer,
+    checksum,
     iter_headers,
     read_header,
     stamp,
@@ -210,7 +213,11 @@ class LogWriter:
         log = self._open(min(self._start_offset, headers[0][1].base_offset))
         if not log.active_segment.size and last.last_offset - log.log_end_offset > RELATIVE_OFFSET_MAX:
             log.truncate_fully_and_start_at(headers[0][1].base_offset)
-        log.append(batches[: last_position + last.size], headers, now_ms=0)
+        batches = batches[: last_position + last.size]
+        if any(header.attributes & DELETE_HORIZON_FLAG for _, header in headers):
+            batches = _without_delete_horizons(batches)
+            headers = list(iter_headers(batches))
+        log.append(batches, headers, now_ms=0)
         # No reader needs the positions of the latest batches.
         log.active_segment.begin_tail(log.log_end_offset)
         # Forget the transactions that have ended.
@@ -249,3 +256,20 @@ class LogWriter:
         self._log.producers = open_transactions
         self._closed_segments = len(self._log.segments) - 1
         return self._log
+
+
+def _without_delete_horizons(batches: memoryview) -> memoryview:
+    """Return the batches as if no cleaner had seen their tombstones and markers.
+
+    A backup joins values and later tombstones that were never in the source's log together. With its old horizon, the
+    first cleaning would remove a tombstone under a consumer that has just read the value. Without one, that cleaning
+    sets a new horizon, however late the directory is started. The records' timestamps are relative to the field that
+    held the horizon, so only the flag changes.
+    """
+    copy = memoryview(bytearray(batches))
+    for position, header in iter_headers(batches):
+        if header.attributes & DELETE_HORIZON_FLAG:
+            cleared = header._replace(attributes=header.attributes & ~DELETE_HORIZON_FLAG)
+            HEADER.pack_into(copy, position, *cleared)
+            HEADER.pack_into(copy, position, *cleared._replace(crc=checksum(copy[position : position + header.size])))
+    return copy

@@ -4,6 +4,8 @@ from collections.abc import Mapping
 
 from msgspec import Struct
 
+from ottla.backup.deviations import Deviation
+
 
 class Report(Struct, frozen=True, kw_only=True):
     """What a restore has written, and what it has not."""
@@ -29,3 +31,5 @@ class Report(Struct, frozen=True, kw_only=True):
     had_authorizer: bool = False
     omissions: tuple[str, ...]
     notices: tuple[str, ...]
+    deviations: tuple[Deviation, ...] = ()
+    """All topics that may differ from the moment of ``--at``. ``notices`` has a sentence for each cause."""

@@ -10,6 +10,7 @@ from urllib.parse import unquote, urlsplit
 from msgspec import Struct
 
 from ottla.backup.cut import CutError, Plan, Planner
+from ottla.backup.deviations import deviations_of
 from ottla.backup.errors import BackupError
 from ottla.backup.journal import Journal
 from ottla.backup.layout import PartitionState, TopicState
@@ -114,6 +115,8 @@ class Restore:
         self._topics: dict[str, _Topic] = {}
         self._copies = [copy for topic in self._target.topics for copy in self._copies_of(topic)]
         written = [copy for copy in self._copies if copy.writer is not None]
+        self.deviations = deviations_of(self._target.deviations)
+        """How the restore will differ from the moment that was asked for."""
         self.size = sum(copy.size for copy in self._copies)
         self.needed_bytes = directory.needed_bytes(sum(copy.size for copy in written), len(written))
 
@@ -226,6 +229,7 @@ class Restore:
                 *connect_notices,
                 *service_notices(found),
             ),
+            deviations=deviations_of(plan.deviations),
         )
 
     async def _copy(self, found: ServiceTopics, on_progress: Callable[[int, int], None]) -> Plan:

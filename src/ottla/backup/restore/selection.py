@@ -12,6 +12,7 @@ from ottla.backup.cut import Target, choose_target, moment_text
 from ottla.backup.errors import BackupError
 from ottla.backup.journal import Journal
 from ottla.backup.layout import Point, TopicState
+from ottla.backup.restore.moment import MomentReader
 from ottla.backup.restore.service_topics import Role, ServiceTopics
 from ottla.backup.store import BackupStore
 from ottla.model.counts import count_text
@@ -37,13 +38,13 @@ async def select(store: BackupStore, journal: Journal, at_ms: int | None, patter
     _check_not_pruned(journal, at_ms)
     points = _points_around(journal, at_ms)
     if not patterns or not points:
-        return Selection(target=choose_target(points, at_ms, journal.slices))
+        return Selection(target=await _target(store, journal, points, points, at_ms))
     topics = {topic.name: topic for point in points for topic in point.topics if topic.name not in COORDINATOR_TOPICS}
     kept = {name for name in topics if any(fnmatchcase(name, pattern) for pattern in patterns)}
     kept.update(await _schema_topics(store, journal, [topic for topic in topics.values() if topic.name not in kept]))
     kept.update(COORDINATOR_TOPICS)
-    narrowed = [replace(point, topics=tuple(topic for topic in point.topics if topic.name in kept)) for point in points]
-    target = choose_target(narrowed, at_ms, journal.slices)
+    narrowed = [_narrowed(point, kept) for point in points]
+    target = await _target(store, journal, points, narrowed, at_ms)
     for pattern in patterns:
         if not any(topic.name in topics and fnmatchcase(topic.name, pattern) for topic in target.topics):
             fix = (
@@ -53,6 +54,23 @@ async def select(store: BackupStore, journal: Journal, at_ms: int | None, patter
             )
             raise BackupError(f"no topic of that moment matches {pattern!r}", fix)
     return Selection(target=target, omissions=_left_out(sorted(topics.keys() - kept)))
+
+
+async def _target(
+    store: BackupStore, journal: Journal, points: Sequence[Point], selected: Sequence[Point], at_ms: int | None
+) -> Target:
+    target = choose_target(selected, at_ms)
+    if target.interval is None:
+        return target
+    return await MomentReader(store, journal).resolve(target, points[-1])
+
+
+def _narrowed(point: Point, names: Collection[str]) -> Point:
+    samples = tuple(
+        replace(sample, changes={name: topic for name, topic in sample.changes.items() if name in names})
+        for sample in point.samples
+    )
+    return replace(point, topics=tuple(topic for topic in point.topics if topic.name in names), samples=samples)
 
 
 def _check_not_damaged(journal: Journal, at_ms: int | None) -> None:

@@ -354,9 +354,19 @@ def forget(*, url: str, connection: Connection) -> None:
     help="Only these topics (wildcards * and ?), and the schemas; repeatable.",
 )
 @click.option("--apply-retention", is_flag=True, help="Keep retention settings that delete restored records at once.")
+@click.option("--exact", is_flag=True, help="Fail before writing if any topic may differ from the moment of --at.")
+@yes_option
 @output_option(Report, formats=("table", "json", "yaml"))
 def restore(
-    *, location: Location, data: str, at: str | None, patterns: tuple[str, ...], apply_retention: bool, output: str
+    *,
+    location: Location,
+    data: str,
+    at: str | None,
+    patterns: tuple[str, ...],
+    apply_retention: bool,
+    exact: bool,
+    yes: bool,
+    output: str,
 ) -> None:
     """Write the backup at URL to a data directory for `ottla start`. Its connectors are paused."""
     from ottla.backup.restore.run import Request
@@ -366,7 +376,7 @@ def restore(
     at_ms = None if at is None else parse_moment(at, "--at")
     request = Request(data=data, at_ms=at_ms, patterns=patterns, apply_retention=apply_retention)
     with location.open() as store:
-        report = run_client(restore_backup(store, request))
+        report = run_client(restore_backup(store, request, exact=exact, yes=yes))
     if output == "table":
         print_report(report)
     else:
