@@ -16,7 +16,6 @@ Invariants: the first offsets of ``ongoing`` transactions ascend in the order of
 """
 
 import struct
-from collections import deque
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
@@ -137,7 +136,8 @@ class ProducerState:
         self.coordinator_epoch = NO_COORDINATOR_EPOCH
         self.last_timestamp = NO_TIMESTAMP
         self.transaction_first_offset: int | None = None
-        self.batches: deque[RetainedBatch] = deque(maxlen=BATCHES_RETAINED)
+        self.batches: list[RetainedBatch] = []
+        """The last ``BATCHES_RETAINED``. A deque would take 700 bytes more, for each producer and partition."""
         self.abridged = False
         """True after a load from a snapshot: the log may contain earlier batches that belong to the last five."""
         self.active_ms = NO_TIMESTAMP
@@ -222,7 +222,7 @@ class ProducerStateTable:
             for header in self.recall(state.producer_id, base_offset)
             if header.producer_epoch == state.producer_epoch
         ]
-        state.batches = deque([*earlier, *state.batches], maxlen=BATCHES_RETAINED)
+        state.batches = [*earlier, *state.batches][-BATCHES_RETAINED:]
 
     def check_epoch(self, producer_id: int, producer_epoch: int) -> None:
         """Raise ``KafkaError(INVALID_PRODUCER_EPOCH)`` for an epoch that is older than the producer's."""
@@ -309,6 +309,8 @@ class ProducerStateTable:
         state.active_ms = now_ms
         if marker is not None:
             return self._record_marker(state, marker, offset)
+        if len(state.batches) == BATCHES_RETAINED:
+            del state.batches[0]
         state.batches.append(RetainedBatch.of(header, offset))
         if attributes & TRANSACTIONAL_FLAG and state.transaction_first_offset is None:
             state.transaction_first_offset = offset
