@@ -1,8 +1,9 @@
 """Hand-written change events in topics, and the tasks of a sink for them."""
 
 import json
-from collections.abc import Generator, Mapping, Sequence
-from contextlib import ExitStack
+from collections.abc import Generator, Iterator, Mapping, Sequence
+from contextlib import ExitStack, contextmanager
+from copy import deepcopy
 from itertools import count
 from typing import Any, Self
 
@@ -117,6 +118,22 @@ class Pipeline:
         """Remove all records of a key from `shop.t`, as compaction does with a tombstone in the end."""
         self.topics.removed.add(_key("t", key))
 
+    @contextmanager
+    def undone_by_restore(self, *, keeps_ids: bool = False) -> Iterator[None]:
+        """Restore the topics and the committed offsets afterwards. Only a copy of the disks keeps the topics' IDs."""
+        backup = deepcopy(vars(self.topics))
+        offsets = [dict(task.offsets) for task in self.tasks]
+        yield
+        vars(self.topics).update(backup)
+        for topic in () if keeps_ids else self.topics.names:
+            records = self.topics.records(topic)
+            self.topics.delete(topic)
+            for record in records:
+                self.topics.append(ProducerRecord(topic, record.value, record.key, timestamp_ms=record.timestamp))
+        for task, committed in zip(self.tasks, offsets, strict=True):
+            task.offsets = committed
+            task.restart()
+
     def run(self, rounds: int = 4) -> None:
         for _ in range(rounds):
             for number in range(len(self.tasks)):
@@ -161,6 +178,24 @@ def miss_a_tombstone(copy: Pipeline) -> None:
     copy.tasks[0].restart()
     copy.run()
     assert "may have missed a delete: it would lose 1 row that the topic does not have" in copy.status, copy.status
+
+
+def lose_a_delete_in_a_restore(copy: Pipeline, *, keeps_ids: bool = False) -> None:
+    """Have the copy keep the row 9, of which the restored topic knows nothing. The source has (1, 0) and (2, 0)."""
+    copy.write(id=1, n=0)
+    copy.settle()
+    with copy.undone_by_restore(keeps_ids=keeps_ids):
+        for key in (1, 2, 9):
+            copy.write(id=key, n=5)
+        copy.settle()
+    copy.write(id=2, n=0)
+    for _ in range(2):
+        copy.run()
+        assert "was restored or created again: it would lose 1 row that the topic" in copy.status, copy.status
+        assert copy.status.count("was restored") == 1, copy.status
+        for task in copy.tasks:
+            task.restart()
+    copy.run()
 
 
 def resume_late(copy: Pipeline) -> None:

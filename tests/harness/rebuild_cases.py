@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 import pytest
 
-from harness.change_pipeline import Pipeline, miss_a_tombstone, rename_key
+from harness.change_pipeline import Pipeline, lose_a_delete_in_a_restore, miss_a_tombstone, rename_key
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import held_tables, plan, rebuild
 
@@ -22,6 +22,8 @@ class Store(Protocol):
     def add_row(self, table: str, key: int) -> None:
         """Add a row with this `id`, as another program would."""
         ...
+
+    def delete_row(self, table: str, key: int) -> None: ...
 
     def create(self, table: str) -> None:
         """Create a table of a user's, in which `id` is the key and `n` a boolean."""
@@ -172,9 +174,37 @@ def a_tombstone_without_its_delete_event_deletes_after_a_restart(store: Store) -
 def a_tombstone_that_compaction_has_removed_is_noticed(store: Store) -> None:
     with Pipeline(store.settings) as copy:
         miss_a_tombstone(copy)
-        store.drop("t")
+        store.delete_row("t", 1)
         copy.settle()
     assert values(store, "id") == [(2,), (3,)]
+
+
+def a_restored_topic_causes_a_rebuild_that_continues_once_stale_rows_are_deleted(store: Store) -> None:
+    with Pipeline(store.settings) as copy:
+        lose_a_delete_in_a_restore(copy)
+        store.delete_row("t", 9)
+        copy.settle()
+        copy.tasks[0].restart()
+        copy.write(id=3, n=0)
+        copy.settle()
+    assert values(store, "id", "n") == [(1, 0), (2, 0), (3, 0)]
+
+
+def a_topic_without_rows_empties_the_copy_only_on_request(store: Store) -> None:
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1)
+        copy.write(id=2)
+        copy.settle()
+        copy.topics.expire("shop.t")
+        copy.delete(nr=7)
+        copy.run()
+        assert "it would lose 2 rows that the topic does not have" in copy.status
+        copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
+        copy.settle()
+        assert store.rows("t") == []
+        copy.write("nr", nr=3)
+        copy.settle()
+    assert values(store, "nr") == [(3,)]
 
 
 CASES: list[Callable[[Store], None]] = [
@@ -188,4 +218,6 @@ CASES: list[Callable[[Store], None]] = [
     missed_changes_are_named_until_the_table_is_rebuilt,
     a_tombstone_without_its_delete_event_deletes_after_a_restart,
     a_tombstone_that_compaction_has_removed_is_noticed,
+    a_restored_topic_causes_a_rebuild_that_continues_once_stale_rows_are_deleted,
+    a_topic_without_rows_empties_the_copy_only_on_request,
 ]

@@ -49,13 +49,14 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
         rebuild_cases.several_tasks_follow_a_new_key_and_new_types,
         rebuild_cases.a_users_table_waits_alone_and_is_built_anew_once_dropped,
         aliases_settings_and_mappings_are_carried_over,
+        another_writers_field_makes_a_rebuild_wait,
     ]
     run_rebuild_cases(server, monkeypatch, cases)
 
 
 @pytest.mark.soak
 def test_the_promises_of_every_copy(server: OpenSearch, monkeypatch: pytest.MonkeyPatch) -> None:
-    own = [a_new_key_in_a_users_index_is_named, a_sink_that_was_away_and_has_missed_nothing_keeps_its_index]
+    own = [a_users_index_waits_at_a_new_key, a_sink_that_was_away_and_has_missed_nothing_keeps_its_index]
     cases = [*rebuild_cases.CASES, *own]
     run_rebuild_cases(server, monkeypatch, cases)
 
@@ -243,6 +244,9 @@ class Indexes:
     def add_row(self, table: str, key: int) -> None:
         self.server.call("PUT", f"/shop.{table}/_doc/{key}", {"id": key})
 
+    def delete_row(self, table: str, key: int) -> None:
+        self.server.call("DELETE", f"/shop.{table}/_doc/{key}")
+
     def create(self, table: str) -> None:
         self.server.call("PUT", f"/shop.{table}", {"mappings": {"properties": {"n": {"type": "boolean"}}}})
 
@@ -263,7 +267,22 @@ def aliases_settings_and_mappings_are_carried_over(store: Indexes) -> None:
     assert len(store.server.documents("shop.t*")) == 2
 
 
-def a_new_key_in_a_users_index_is_named(store: Indexes) -> None:
+def another_writers_field_makes_a_rebuild_wait(store: Indexes) -> None:
+    with Pipeline(store.settings | {"write.method": "upsert"}) as copy:
+        copy.write(id=1, n=0)
+        copy.write(id=1, n=0, dropped=0)
+        copy.settle()
+        store.server.call("POST", "/shop.t/_update/1", {"doc": {"score": 7}})
+        copy.write(id=1, n="one")
+        copy.run()
+        assert "replacing it would drop the field score: remove that" in copy.status
+        assert rebuild_cases.values(store, "n", "score") == [(0, 7)]
+        store.server.call("POST", "/shop.t/_update/1", {"doc": {"score": None}})
+        copy.settle()
+    assert store.rows("t") == [{"id": 1, "n": "one"}]
+
+
+def a_users_index_waits_at_a_new_key(store: Indexes) -> None:
     store.server.call("PUT", "/shop.t", {})
     with Pipeline(store.settings) as copy:
         copy.write(id=1, n=0)
@@ -271,7 +290,8 @@ def a_new_key_in_a_users_index_is_named(store: Indexes) -> None:
         copy.tasks[0].restart()
         rename_key(copy, [1])
         copy.run()
-        assert "has changed from (id number) to (nr number), so it may lack documents: delete the index" in copy.status
+        assert "has changed from (id number) to (nr number), and the sink replaces only" in copy.status
+        assert store.rows("t") == [{"id": 1, "n": 0}]
         store.drop("t")
         copy.write("nr", nr=2, n=2)
         copy.settle()

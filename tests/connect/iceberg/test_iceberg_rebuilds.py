@@ -11,7 +11,7 @@ import pyarrow as pa
 from pyiceberg.schema import Schema
 from pyiceberg.types import BooleanType, IntegerType, NestedField, StringType
 
-from harness.change_pipeline import Pipeline, Time, rename_key, resume_late
+from harness.change_pipeline import Pipeline, Time, Timestamp, lose_a_delete_in_a_restore, rename_key, resume_late
 from harness.iceberg_lake import Lake
 from harness.rebuild_cases import CASES, Store, remove_time_limits, values
 
@@ -30,6 +30,9 @@ class Tables:
     def add_row(self, table: str, key: int) -> None:
         found = self._lake.table(f"lake.{table}")
         found.append(pa.Table.from_pylist([self.rows(table)[0] | {"id": key}], found.schema().as_arrow()))
+
+    def delete_row(self, table: str, key: int) -> None:
+        self._lake.table(f"lake.{table}").delete(f"id = {key}")
 
     def create(self, table: str) -> None:
         self._lake.catalog.create_namespace("lake")
@@ -56,6 +59,14 @@ def test_a_sink_that_was_away_and_has_missed_nothing_keeps_its_table(store: Stor
         lake.table("lake.t").update_schema().add_column("note", StringType()).commit()
         resume_late(copy)
     assert values(store, "id", "note") == [(1, None), (2, None)]
+
+
+def test_offsets_that_went_back_cause_a_rebuild(store: Store) -> None:
+    with Pipeline(store.settings) as copy:
+        lose_a_delete_in_a_restore(copy, keeps_ids=True)
+        copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
+        copy.settle()
+    assert values(store, "id", "n") == [(1, 0), (2, 0)]
 
 
 def test_a_users_numeric_column_takes_no_text_that_it_would_change(store: Store, lake: Lake) -> None:
@@ -96,15 +107,29 @@ def test_snapshots_and_partitions_are_kept_and_a_users_column_is_named(store: St
 
 
 @pytest.mark.parametrize("has_table", [False, True])
-def test_a_value_that_no_new_table_would_hold_is_changed_in_the_source(store: Store, *, has_table: bool) -> None:
+def test_a_column_of_times_becomes_text_for_one_outside_a_day(store: Store, *, has_table: bool) -> None:
+    hour = 3600 * 10**6
     with Pipeline(store.settings) as copy:
+        copy.write(id=1, n=Time(1), other=Time(hour))
         if has_table:
-            copy.write(id=1, n=Time(0))
             copy.settle()
-        copy.write(id=1, n=Time(100 * 3600 * 10**6))
+        else:
+            copy.topics.delete("shop.t")
+        copy.write(id=2, n=Time(24 * hour), other=Time(hour))
+        copy.settle()
+        copy.write(id=1, n=Time(1), other=Time(hour))
+        copy.write(id=3, n=Time(-838 * hour), other=Time(hour))
+        copy.settle()
+    texts = ["00:00:00.000001", "24:00:00", "-838:00:00"]
+    assert values(store, "id", "n", "other") == [(key, text, time(1)) for key, text in enumerate(texts, 1)]
+
+
+def test_a_value_that_no_new_table_would_hold_is_changed_in_the_source(store: Store) -> None:
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1, n=Timestamp(10**18))
         copy.run()
-        assert "is not a time within a day: change the value in the source, and copy the table again" in copy.status
-        copy.write(id=1, n=Time(1))
+        assert "the years 1 to 9999: change the value in the source, and copy the table again" in copy.status
+        copy.write(id=1, n=Timestamp(0))
         copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
         copy.settle()
-    assert values(store, "id", "n") == [(1, time(microsecond=1))]
+    assert [row["n"].year for row in store.rows("t")] == [1970]

@@ -1,5 +1,6 @@
 """The sink's copies of tables without a key."""
 
+import re
 from collections import Counter
 from typing import Any
 
@@ -106,3 +107,22 @@ def test_a_snapshot_does_not_empty_a_users_table(sqlite: Db, begins_late: bool) 
     with sqlite.sink(COPY, DEBEZIUM_SINK) as sink, pytest.raises(TableError, match="the sink has not written"):
         list(map(sink.put, puts))
     assert sqlite.rows() == [("mine", 0)]
+
+
+def test_a_snapshot_keeps_a_copy_with_a_users_rows_under_another_name(target: Db) -> None:
+    events = Events()
+    with target.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put([*events.snapshot(("a", 1), ("b", 2)), events.event("d", "b", 2)])
+        sink.put(events.snapshot(("a", 1), ("c", 3)))
+        assert sink.waiting is None
+        sink.put([events.event("d", "c", 3)])
+        target.run("INSERT INTO t VALUES ('mine', 0)")
+        sink.put(events.snapshot(("d", 4)))
+        sink.restart()
+        sink.put(events.snapshot(("e", 5)))
+        kept = re.search(r"had rows that the sink has not written.* kept in (\w+)", str(sink.waiting))
+        assert kept is not None
+        assert (target.rows(), target.rows(kept[1])) == ([("e", 5)], [("a", 1), ("mine", 0)])
+        target.run(f"DROP TABLE {kept[1]}")
+        sink.flush()
+        assert sink.waiting is None

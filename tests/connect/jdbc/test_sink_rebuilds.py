@@ -7,11 +7,22 @@ from typing import Any
 
 import pytest
 
-from harness.change_pipeline import Json, JsonText, Pipeline, Time, Timestamp, miss_a_tombstone, rename_key, resume_late
+from harness.change_pipeline import (
+    Json,
+    JsonText,
+    Pipeline,
+    Time,
+    Timestamp,
+    lose_a_delete_in_a_restore,
+    miss_a_tombstone,
+    rename_key,
+    resume_late,
+)
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import plan, rebuild
 from ottla.connect.connectors.jdbc.sink import task as task_module
+from ottla.connect.connectors.jdbc.sink.rebuilding import positions
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
 from ottla.connect.tasks.contexts import owner_of
@@ -46,6 +57,7 @@ def _patience(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(rebuild, "_LOAD_SHARE", float("inf"))
     monkeypatch.setattr(task_module, "_BUSY_TURN_SECONDS", 3600.0)
     monkeypatch.setattr(task_module, "_IDLE_TURN_SECONDS", 3600.0)
+    monkeypatch.setattr(positions, "_STORE_SECONDS", 0.0)
 
 
 def tables(db: Db) -> list[str]:
@@ -54,7 +66,7 @@ def tables(db: Db) -> list[str]:
         "mysql": "SHOW TABLES",
         "sqlite": "SELECT name FROM sqlite_master WHERE type = 'table'",
     }
-    return sorted(name for (name,) in db.run(query[db.dialect]))
+    return sorted(name for (name,) in db.run(query[db.dialect]) if name != positions.TABLE)
 
 
 def test_a_column_becomes_text_in_place_and_a_number_again_by_a_rebuild(db: Db) -> None:
@@ -354,9 +366,63 @@ def test_defaults_are_carried_over(dialect: str, request: pytest.FixtureRequest)
 def test_a_tombstone_that_compaction_has_removed_is_noticed(db: Db) -> None:
     with pipeline(db) as copy:
         miss_a_tombstone(copy)
-        db.run("DROP TABLE t")
+        db.run("DELETE FROM t WHERE id = 1")
         copy.settle()
     assert db.rows() == [(2,), (3,)]
+
+
+@pytest.mark.parametrize(("task_count", "keeps_ids"), [(1, True), (2, False)])
+def test_a_restored_topic_causes_a_rebuild(db: Db, task_count: int, keeps_ids: bool) -> None:
+    with pipeline(db, task_count=task_count) as copy:
+        lose_a_delete_in_a_restore(copy, keeps_ids=keeps_ids)
+        db.run("DELETE FROM t WHERE id = 9")
+        copy.settle()
+        assert db.rows() == [(1, 0), (2, 0)]
+        db.run("INSERT INTO t VALUES (7, 7)")  # Another rebuild would wait for that.
+        for task in copy.tasks:
+            task.restart()
+        copy.write(id=3, n=0)
+        copy.settle()
+
+
+def test_a_topic_without_rows_empties_the_copy_only_on_request(sqlite: Db) -> None:
+    with pipeline(sqlite) as copy:
+        copy.write(id=1)
+        copy.settle()
+        copy.topics.expire("shop.t")
+        copy.delete(nr=1)
+        copy.run()
+        assert "it would lose 1 row that the topic does not have" in copy.status
+        copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
+        copy.settle()
+    assert sqlite.rows() == []
+
+
+def test_postgres_keeps_storage_parameters_and_comments(pg: Db) -> None:
+    described = """
+    SELECT c.relname, c.reloptions, toast.reloptions, obj_description(c.oid, 'pg_class'), c.relreplident,
+      indisclustered, indisreplident, (SELECT array_agg(obj_description(oid, 'pg_constraint') ORDER BY conname)
+        FROM pg_constraint WHERE conrelid = c.oid AND contype <> 'n'), attstattarget, attoptions, attstorage
+    FROM pg_class c LEFT JOIN pg_class toast ON toast.oid = c.reltoastrelid LEFT JOIN pg_index ON indexrelid = c.oid
+    LEFT JOIN pg_attribute ON (attrelid, attname) = (c.oid, 'note')
+    WHERE c.relname IN ('t', 't_pkey', 'By note', 'single') ORDER BY 1"""
+    with pipeline(pg) as copy:
+        copy.write(id=1, n="0", note="a")
+        copy.settle()
+        pg.run(
+            "ALTER TABLE t SET (autovacuum_vacuum_scale_factor = 0.1, fillfactor = 70, toast.vacuum_truncate = off)",
+            "ALTER TABLE t ALTER note SET STATISTICS 7, ALTER note SET (n_distinct = 5), ALTER note SET STORAGE MAIN",
+            'CREATE INDEX "By note" ON t (note) WITH (fillfactor = 60)',
+            "ALTER TABLE t ADD CONSTRAINT single UNIQUE (id, note) WITH (fillfactor = 40)",
+            'ALTER TABLE t CLUSTER ON "By note", REPLICA IDENTITY USING INDEX t_pkey',
+            "ALTER INDEX t_pkey SET (fillfactor = 50)",
+            "COMMENT ON INDEX \"By note\" IS 'it''s mine'; COMMENT ON INDEX t_pkey IS 'the key'",
+            "COMMENT ON CONSTRAINT single ON t IS 'once'",
+        )
+        before = pg.run(described)
+        copy.write(id=1, n=1, note="a")
+        copy.settle()
+    assert (pg.rows(), pg.run(described)) == ([(1, 1, "a")], before)
 
 
 @pytest.mark.parametrize("task_count", [1, 2])

@@ -4,6 +4,7 @@ import io
 import json
 import random
 import re
+import sqlite3
 from collections import Counter
 from collections.abc import Iterator
 from contextlib import closing, contextmanager, redirect_stderr, redirect_stdout
@@ -49,7 +50,12 @@ CREATE TABLE unused (id int PRIMARY KEY)
 MEASURES = """
 CREATE TABLE measures (id numeric PRIMARY KEY, level numeric(8, 2) NOT NULL DEFAULT 1, grid int[], tags text[], n int);
 INSERT INTO measures VALUES (1.50, 'NaN', '{{1,2},{3,NULL}}', '[0:1]={"a,\\"b",NULL}', 1),
-    ('Infinity', 2, '{}', NULL, 2)
+    ('Infinity', 2, '{}', NULL, 2);
+CREATE DOMAIN document AS json;
+ALTER TABLE plans ADD draft document; ALTER TABLE history ADD country char(3) DEFAULT 'd';
+UPDATE plans SET draft = '{"b":1,  "a":2}' WHERE id = 1;
+CREATE TABLE countries (code char(3) PRIMARY KEY, seen char(2)[]);
+INSERT INTO countries VALUES ('d', '{a}'), ('f', '{}')
 """
 
 
@@ -114,27 +120,30 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
         with copying(verifier, shop.url, copy.url) as name, Admin(verifier.bootstrap) as admin:
             for table in ("plans", "history", "measures", '"Audit".plans'):  # The command has waited for them.
                 assert texts(copy, table) == texts(shop, table)
+            assert copy.run("SELECT code FROM countries WHERE code = 'd' AND seen[1] = 'a'") == [("d  ",)]
             progress = {row["table"]: row for row in json.loads(ottla(verifier, "progress", name, "-o", "json"))}
             assert {table: row["phase"] for table, row in progress.items()} == dict.fromkeys(
-                ["Audit.plans", "public.history", "public.measures", "public.plans", "public.unused"], "streaming"
+                ["Audit.plans", *(f"public.{t}" for t in ("countries", "history", "measures", "plans", "unused"))],
+                "streaming",
             )
             topics = [ConfigResource("topic", progress[table]["topic"]) for table in ("public.plans", "public.history")]
             described = admin.describe_configs(topics, names=["cleanup.policy"])
             assert [described[topic][0].value for topic in topics] == ["compact", "delete"]
 
-            shop.run("DELETE FROM history WHERE ctid = '(0,2)'", "UPDATE history SET note = 'b' WHERE delta = 2")
+            shop.run("DELETE FROM history WHERE ctid = '(0,2)'", "DELETE FROM countries WHERE code = 'f'")
+            shop.run("UPDATE history SET note = 'b' WHERE delta = 2")
             shop.run("UPDATE plans SET price = 2 WHERE id = 2", "DELETE FROM plans WHERE id = 10")
             shop.run("INSERT INTO history (note) SELECT string_agg(md5(n::text), '') FROM generate_series(1, 150000) n")
             shop.run("UPDATE history SET delta = 3 WHERE length(note) > 9")
             shop.run("ALTER TABLE measures ALTER grid TYPE bigint[], ALTER n TYPE numeric")
             shop.run("INSERT INTO measures VALUES ('-Infinity', 'NaN', '{{{5000000000}}}', '{{a},{b}}', 2.0)")
             shop.run('ALTER TABLE "Audit".plans ADD unused text')
-            wait_until_equal(shop, copy, "plans", "history", "measures", '"Audit".plans')
+            wait_until_equal(shop, copy, "plans", "history", "countries", "measures", '"Audit".plans')
 
             copy.run("UPDATE plans SET code = '1234', period = '1 year 28 days 03:00' WHERE id = 1")
             copy.run("UPDATE plans SET terms = terms::jsonb WHERE id = 1")
             copy.run("DELETE FROM plans WHERE id = 11", "INSERT INTO plans (id) VALUES (10)")
-            copy.run("INSERT INTO history VALUES (2, 'b', NULL)")
+            copy.run("INSERT INTO history VALUES (2, 'b', NULL, NULL)")
 
             def write(number: int) -> None:
                 shop.run(f"UPDATE plans SET price = {number} WHERE id IN (20, {21 + number % 200})")
@@ -151,9 +160,9 @@ def test_a_postgres_database_is_copied_exactly_verified_and_copied_afresh(
                     ({"id": 10}, "extra"),
                     ({"id": 11}, "missing"),
                 ],
-                "public.history": [({"delta": 2, "note": "b", "span": None}, "extra")],
+                "public.history": [({"delta": 2, "note": "b", "span": None, "country": None}, "extra")],
             }
-            assert [table["reason"] for table in report["tables"]] == [None] * 5
+            assert [table["reason"] for table in report["tables"]] == [None] * 6
             assert (report["compared"], report["indirect_reason"]) == ("databases", None)
             wait_until_equal(shop, copy, "plans", "history")
             assert set(verdicts(verifier.report(name)).values()) == {"equal"}
@@ -260,6 +269,21 @@ def test_another_run_keeps_masks_and_tables_and_verify_says_what_it_has_compared
             assert re.search("warning: .* was not rebuilt", ottla(verifier, "resync", name, "users"))
             ottla(verifier, "copy", shop.url, copy.url, "--name", name, "--table", "users", "--table", "hidden")
             assert texts(copy, "hidden") == texts(shop, "hidden")  # The command has waited for the added table.
+            printed = ottla(verifier, "copy", shop.url, copy.url, "--name", name, "--table", "users", "--no-wait")
+            assert "warning: no longer copying public.hidden: " in printed
+
+
+def test_values_that_another_database_cannot_hold_are_named(
+    verifier: Verifier, postgres: Postgres, tmp_path: Path
+) -> None:
+    with database_in(postgres) as shop:
+        shop.run("CREATE TABLE t (code char(3) PRIMARY KEY, level numeric, grid int[])")
+        shop.run("INSERT INTO t VALUES ('d', 'NaN', '{{1},{2}}')")
+        with copying(verifier, shop.url, f"sqlite:{tmp_path}/copy.db") as name:
+            for column in ("level", "grid"):
+                wait_for_status(verifier, name, f"values of the column {column} were written as null")
+    with closing(sqlite3.connect(tmp_path / "copy.db")) as copy:
+        assert copy.execute("SELECT * FROM t").fetchall() == [("d", None, None)]
 
 
 def test_verify_answers_for_equal_tables_despite_a_bad_table_and_a_failed_sink(

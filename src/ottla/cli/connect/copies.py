@@ -14,23 +14,20 @@ from ottla.cli.connect.client import ConnectClient
 from ottla.cli.connect.findings import sql_script
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import Column, count_text, print_columns, put, say
+from ottla.cli.output.rows import ConnectorRow
 from ottla.connect.copies import configs
 from ottla.connect.copies.configs import Config, Table
 from ottla.connect.copies.reports import TableProgress
 from ottla.connect.copies.urls import DatabaseUrl, IcebergUrl, parse_source, parse_target
 
-TABLES: Final = (
-    Column("TABLE", lambda row: row.table),
-    Column("STATE", lambda row: row.phase if row.phase != "streaming" else "behind" if row.lag else "caught up"),
-    Column("COPIED", lambda row: row.end - row.lag),
-    Column("LAG", lambda row: row.lag),
-    Column("TOPIC", lambda row: row.topic, wide=True),
-)
 _NAME: Final = re.compile(r"[A-Za-z0-9][A-Za-z0-9_-]*")
 """Without dots: the topic pattern of the copy `shop` would match the topics of `shop.eu`."""
 _POLL_SECONDS: Final = 0.5
 _LOG_SECONDS: Final = 10.0
+_CONFIRM_SECONDS: Final = 2.0
+"""The offsets of an earlier run say that all is copied, until its connectors have restarted and looked."""
 _NAMES_SHOWN: Final = 10
+_REBUILDING: Final = " is being rebuilt, because "
 
 
 class CopyRequest(Struct, frozen=True, kw_only=True):
@@ -83,8 +80,11 @@ def create(worker: ConnectClient, request: CopyRequest) -> int:
     sink = configs.table_naming(request.source, request.target, tables) | sink
     if request.source.address.dialect == "postgres" and not configs.names_schemas(sink):
         source = _only_schema(tables) | source
+        table_filter = worker.check(source)["table_filter"]  # That setting is a part of the filter.
     if not existing:
         _warn_of_occupied(tables, occupied)
+    elif sink["name"] in existing:
+        _warn_of_dropped(worker.tables(sink["name"]), tables)
     for config in (source, sink):
         _put(worker, config, is_new=config["name"] not in existing)
     return table_filter
@@ -95,30 +95,39 @@ def follow(worker: ConnectClient, name: str, table_filter: int, *, stall_seconds
     names = configs.source_name(name), configs.sink_name(name)
     goals: dict[str, int] = {}
     previous = None
-    deadline = next_log = 0.0
+    deadline = 0.0
+    next_log = 0.0
+    unfinished_time = time.monotonic()
+    confirm_seconds = _CONFIRM_SECONDS if worker.tables(names[1]) else 0.0
     while True:
         # This comes first: until the source has restarted with its new filter, the rows are of the earlier tables.
         offsets = worker.call("GET", names[0], "/offsets")["offsets"]
         rows = worker.tables(names[1])
-        goals = {row.table: row.end for row in rows if row.phase == "streaming"} | goals
+        connectors = [worker.connector(one) for one in names]
+        goals = _goals(rows, goals)
         done = [row for row in rows if row.table in goals and row.end - row.lag >= goals[row.table]]
-        if len(done) == len(rows) and _lists_all_tables(rows, offsets, table_filter):
+        rebuilds = [task.trace for task in connectors[1].tasks if _REBUILDING in (task.trace or "")]
+        is_copied = len(done) == len(rows) and _lists_all_tables(rows, offsets, table_filter) and not rebuilds
+        is_finished = is_copied and all(map(_is_running, connectors))
+        if not is_finished:
+            unfinished_time = time.monotonic()
+        elif time.monotonic() - unfinished_time >= confirm_seconds:
             break
         # The source of a table that is done, or that the sink has stopped, may go on writing.
         work = [(row.phase, row.end - row.lag, goals.get(row.table, row.end)) for row in rows if row not in done]
-        if work != previous:
-            previous = work
+        if is_finished or (work, rebuilds) != previous:
+            previous = (work, rebuilds)
             deadline = time.monotonic() + stall_seconds
-        has_failed = any(task.state == "FAILED" for one in names for task in worker.connector(one).tasks)
+        has_failed = any(task.state == "FAILED" for connector in connectors for task in connector.tasks)
         if has_failed or time.monotonic() > deadline:
             show(worker, names[1], rows, sources=names[:1])
             problem = "a connector has failed" if has_failed else f"nothing was copied for {stall_seconds} s"
             raise Failure(
                 problem, f"the connectors keep trying; `ottla connect progress {name}` shows how far they are."
             )
-        if time.monotonic() >= next_log and rows:
-            copied = sum(row.end - row.lag for row in rows)
-            say(f"{len(done)} of {count_text(len(rows), 'table')} copied, {count_text(copied, 'record')}")
+        if time.monotonic() >= next_log and rows and not is_copied:
+            copied = f"{len(done)} of {count_text(len(rows), 'table')} copied"
+            say(f"{'rebuilding' if rebuilds else copied}, lag {sum(row.lag for row in rows):,}")
             next_log = time.monotonic() + (2 if sys.stderr.isatty() else _LOG_SECONDS)
         time.sleep(_POLL_SECONDS)
     show(worker, names[1], rows, sources=names[:1])
@@ -129,14 +138,47 @@ def show(
     worker: ConnectClient, sink: str, rows: Sequence[TableProgress], *, sources: Sequence[str] = (), wide: bool = False
 ) -> None:
     """Print the tables, and then what the connectors' tasks report."""
-    print_columns(rows, TABLES, wide=wide)
-    for name in dict.fromkeys([*sources, *(row.source for row in rows), sink]):
-        for task in worker.connector(name).tasks:
+    names = dict.fromkeys([*sources, *(row.source for row in rows), sink])
+    connectors = {name: worker.connector(name) for name in names}
+    columns = (
+        Column("TABLE", lambda row: row.table),
+        Column("STATE", lambda row: _state(row, connectors[row.source], connectors[sink])),
+        Column("OFFSET", lambda row: row.end - row.lag),
+        Column("LAG", lambda row: row.lag),
+        Column("TOPIC", lambda row: row.topic, wide=True),
+    )
+    print_columns(rows, columns, wide=wide)
+    for name, connector in connectors.items():
+        if not connector.tasks:
+            put(f"\n{name} is {connector.state}, and has no tasks\n")
+        for task in connector.tasks:
             if task.trace or task.state != "RUNNING":
                 note = (task.trace or "").partition("\n")[0]
                 put(f"\n{name} is {task.state}{note and ': '}{note}\n")
                 if "execute-snapshot" in note:
                     say(f"`ottla connect resync {sink} TABLE` does what that signal does")
+
+
+def _goals(rows: Sequence[TableProgress], earlier: Mapping[str, int]) -> dict[str, int]:
+    """Return for each table the end of its topic at the first look after its latest snapshot."""
+    return {
+        row.table: earlier.get(row.table, row.end)
+        for row in rows
+        if row.phase == "streaming" or (row.phase == "backfill" and row.table in earlier)
+    }
+
+
+def _state(row: TableProgress, source: ConnectorRow, sink: ConnectorRow) -> str:
+    """A lag of 0 says nothing while the source writes no events, or the sink checks none."""
+    if not (_is_running(source) and _is_running(sink)):
+        return "not running"
+    if row.phase != "streaming":
+        return row.phase
+    return "behind" if row.lag else "caught up"
+
+
+def _is_running(connector: ConnectorRow) -> bool:
+    return bool(connector.tasks) and all(task.state == "RUNNING" for task in connector.tasks)
 
 
 def _existing(worker: ConnectClient, *planned: Config) -> dict[str, Config]:
@@ -191,8 +233,20 @@ def _only_schema(tables: Sequence[Table]) -> Config:
 def _warn_of_occupied(tables: Sequence[Table], occupied: Sequence[Table]) -> None:
     copied = {name for _, name in tables}
     if names := sorted({name for _, name in occupied} & copied):
-        listed = ", ".join(names[:_NAMES_SHOWN]) + (", ..." if len(names) > _NAMES_SHOWN else "")
-        say(f"warning: the target already has {listed}: rows with the source's keys are replaced, and others stay")
+        effect = "rows with the source's keys are replaced, and others stay"
+        say(f"warning: the target already has {_listed(names)}: {effect}")
+
+
+def _warn_of_dropped(copied: Sequence[TableProgress], tables: Sequence[Table]) -> None:
+    if names := sorted({row.table for row in copied} - {".".join(table) for table in tables}):
+        say(
+            f"warning: no longer copying {_listed(names)}: the copies stay as they are. "
+            "--table replaces the earlier patterns, so repeat those that you want to keep"
+        )
+
+
+def _listed(names: Sequence[str]) -> str:
+    return ", ".join(names[:_NAMES_SHOWN]) + (", ..." if len(names) > _NAMES_SHOWN else "")
 
 
 def _put(worker: ConnectClient, config: Config, *, is_new: bool) -> None:

@@ -49,8 +49,6 @@ _SOURCE: Final = {
 _POSTGRES: Final = {
     "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
     "interval.handling.mode": "string",
-    # Without it, a sink cannot tell `json` from `jsonb`, which would reorder keys and drop repeated ones.
-    "datatype.propagate.source.type": r".+\._?json",
     "include.unknown.datatypes": "true",
     "unknown.handling.mode": "string",
     # After compaction, no earlier event would have the value that a placeholder stands for.
@@ -62,7 +60,10 @@ _INTO_POSTGRES: Final = {
     "timetz.handling.mode": "offset",
     "numeric.handling.mode": "literal",
     "array.handling.mode": "literal",
+    "char.handling.mode": "literal",
+    "json.handling.mode": "literal",
 }
+_INTO_OTHERS: Final = {"timetz.handling.mode": "string", "char.handling.mode": "trimmed"}
 _MYSQL: Final = {
     "connector.class": "io.debezium.connector.mysql.MySqlConnector",
     "bigint.unsigned.handling.mode": "precise",
@@ -137,7 +138,7 @@ def source_config(copy: str, source: DatabaseUrl, target: DatabaseUrl | IcebergU
         config["table.include.list"] = ",".join(map(table_regex, patterns))
     if source.address.dialect == "postgres":
         has_same_types = isinstance(target, DatabaseUrl) and target.address.dialect == "postgres"
-        config |= _INTO_POSTGRES if has_same_types else {"timetz.handling.mode": "string"}
+        config |= _INTO_POSTGRES if has_same_types else _INTO_OTHERS
     return config | _SOURCE | (_KEYLESS if isinstance(target, DatabaseUrl) else {})
 
 

@@ -19,6 +19,10 @@ async def request_recapture(connect: Herder, name: str, request: Recapture, seco
     while not _is_accepted(connect, name, request):
         if name not in connect.configs.connectors or connect.configs.target(name) != "STARTED":
             return f"the connector {name} is not running"
+        for task in connect.configs.tasks(name):
+            if (status := connect.status_of(task)).state == "FAILED":
+                cause = (status.trace or "").partition("\n")[0]
+                return f"the connector {name} has failed: {cause}"
         if loop.time() >= deadline:
             return f"after {seconds:g} s, the connector {name} has not accepted the request: see its status"
         if loop.time() >= resend_time:

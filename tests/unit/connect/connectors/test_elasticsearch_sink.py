@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from harness.change_pipeline import Pipeline
 from harness.http_stub import Reply, Request, Stub, http_stub
 from ottla.connect.api import (
     BadRecordError,
@@ -19,6 +20,7 @@ from ottla.connect.api import (
     struct_of,
 )
 from ottla.connect.config.connector_config import problems
+from ottla.connect.connectors.elasticsearch import task
 from ottla.connect.connectors.elasticsearch.cluster import RequestError, UnavailableError
 from ottla.connect.testing import SinkTester
 
@@ -241,3 +243,28 @@ def test_credentials_are_sent_and_external_resources_are_not_created(server: Stu
 def test_invalid_settings_are_named(settings: dict[str, str]) -> None:
     errors = problems({**CONFIG, "connection.url": "http://127.0.0.1:1", **settings})
     assert [error.key for error in errors] == [next(iter(settings))]
+
+
+@pytest.mark.parametrize("is_late", [False, True])
+def test_max_retries_limits_the_requests_for_held_indexes(is_late: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+    """A held index catches up in a flush, and a sink that resumes late asks for its indexes before a put."""
+    monkeypatch.setattr(task, "RETRY_SECONDS", 0)
+    rejection = {"index": {"status": 400, "error": {"type": "mapper_parsing_exception", "reason": "no"}}}
+    outage: list[Reply] = []
+
+    def reply(request: Request) -> Reply:
+        if outage:
+            return outage[0]
+        return Reply(200, {"items": [rejection]}) if request.target == "/_bulk" and not is_late else respond(request)
+
+    with http_stub(reply) as stub, Pipeline(CONFIG | COPY | {"connection.url": stub.url, "max.retries": "2"}) as copy:
+        copy.write(id=1)
+        copy.run(1)
+        if is_late:
+            copy.write(id=2)
+            copy.remove_by_compaction(id=0)
+            copy.tasks[0].restart()
+        outage.append(Reply(503, {}))
+        for expected in (RetriableError, RetriableError, UnavailableError):
+            with pytest.raises(expected):
+                copy.run(1)

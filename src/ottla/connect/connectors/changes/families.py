@@ -40,6 +40,7 @@ _BY_LITERAL_TYPE: Final[Mapping[str, str]] = {
     **dict.fromkeys(("float4", "float8"), "float"),
     **{name: name for name in ("uuid", "date", "interval", "time", "timetz", "timestamp", "timestamptz")},
     "bool": "boolean",
+    "bpchar": "char",
     "bytea": "bytes",
     "json": "jsontext",
     "jsonb": "json",

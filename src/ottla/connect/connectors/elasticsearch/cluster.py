@@ -3,8 +3,8 @@
 import gzip
 import re
 from collections import deque
-from collections.abc import Generator, Iterable, Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Collection, Generator, Iterable, Mapping, Sequence
+from contextlib import closing, suppress
 from typing import Any, Final, Literal
 from urllib.parse import quote
 
@@ -139,17 +139,16 @@ class Cluster:
 
     def document_ids(self, index: str) -> Generator[list[str], None, None]:
         """Yield the IDs of all documents of an index, in batches."""
-        self.refresh(index)
-        purpose = f"read the IDs of {index}"
-        query = {"size": _IDS_PER_PAGE, "_source": False, "sort": ["_doc"]}
-        page = self._post(f"/{_segment(index)}/_search?scroll=10m&allow_partial_search_results=false", query, purpose)
-        try:
-            while hits := page["hits"]["hits"]:
+        with closing(self._scroll(index, source=False)) as pages:
+            for hits in pages:
                 yield [hit["_id"] for hit in hits]
-                page = self._post("/_search/scroll", {"scroll": "10m", "scroll_id": page["_scroll_id"]}, purpose)
-        finally:
-            with suppress(UnavailableError, RequestError):  # It expires in any case.
-                self._request("DELETE", "/_search/scroll", msgspec.json.encode({"scroll_id": page["_scroll_id"]}))
+
+    def other_fields(self, index: str, known: Collection[str]) -> Generator[set[str], None, None]:
+        """Yield the fields other than the known ones in which documents have a value, for each batch of them."""
+        with closing(self._scroll(index, source={"excludes": sorted(known)})) as pages:
+            for hits in pages:
+                fields = (field for hit in hits for field in hit.get("_source", {}).items())
+                yield {name for name, value in fields if value is not None and name not in known}
 
     def refresh(self, index: str) -> None:
         self._post(f"/{_segment(index)}/_refresh", None, f"refresh {index}")
@@ -177,6 +176,19 @@ class Cluster:
     def close(self) -> None:
         for node in self._nodes:
             node.close()
+
+    def _scroll(self, index: str, *, source: object) -> Generator[list[dict[str, Any]], None, None]:
+        self.refresh(index)
+        purpose = f"read the documents of {index}"
+        query = {"size": _IDS_PER_PAGE, "_source": source, "sort": ["_doc"]}
+        page = self._post(f"/{_segment(index)}/_search?scroll=10m&allow_partial_search_results=false", query, purpose)
+        try:
+            while hits := page["hits"]["hits"]:
+                yield hits
+                page = self._post("/_search/scroll", {"scroll": "10m", "scroll_id": page["_scroll_id"]}, purpose)
+        finally:
+            with suppress(UnavailableError, RequestError):  # It expires in any case.
+                self._request("DELETE", "/_search/scroll", msgspec.json.encode({"scroll_id": page["_scroll_id"]}))
 
     def _post(self, path: str, content: object, purpose: str) -> Any:
         return _decode(

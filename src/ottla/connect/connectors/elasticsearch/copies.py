@@ -11,7 +11,8 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.connect.api import DataType, SinkContext, TopicPartition
-from ottla.connect.connectors.changes.errors import RebuildNeededError
+from ottla.connect.connectors.changes.errors import RebuildNeededError, TableError
+from ottla.connect.connectors.changes.rebuilding import positions
 from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
 from ottla.connect.connectors.changes.rebuilding.records import describe_key, key_of
 from ottla.connect.connectors.elasticsearch.actions import Action
@@ -43,8 +44,6 @@ class Copies:
         self._known: dict[str, _Known] = {}
         self._first_keys: dict[tuple[str, str], dict[str, str]] = {}
         """By topic, for the indexes that the sink has not created."""
-        self.changed_keys: dict[str, str] = {}
-        """For the status: those of these indexes whose records have another key now."""
 
     def admits(self, action: Action) -> bool:
         """Return True if an action is to be written now."""
@@ -58,9 +57,10 @@ class Copies:
         if known is None or time.monotonic() >= known.check_time:
             known = self._load(action)
         if known.state is None:
-            self._watch_key(action, known)
-            return True
-        self.changed_keys.pop(index, None)
+            return self._has_first_key(action, known)
+        if self._held.is_from_another_log(index, known.state.positions):
+            self._held.hold(RebuildNeededError(index, positions.REASON), record)
+            return False
         if record.offset < known.ends.get(record.topic_partition, 0):
             return False
         reason = known.state.rebuild_reason or self._rebuild_reason(action, known, known.state)
@@ -97,12 +97,12 @@ class Copies:
             self._known.pop(name, None)
             self._indexes.forget(name)
 
-    def _watch_key(self, action: Action, known: _Known) -> None:
-        """An ID has only the key's values, so the delete of an old key can remove the document of a new one."""
+    def _has_first_key(self, action: Action, known: _Known) -> bool:
+        """Hold a user's index at another key. An ID has only the key's values, so the two keys' documents would mix."""
         index = action.index
         record = action.record
         if (record.key_schema, None) in known.fitting:
-            return
+            return True
         key = key_of(record.key_schema)
         place = (index, record.topic_partition.topic)
         if place not in self._first_keys:
@@ -110,12 +110,16 @@ class Copies:
             fields = () if first is None else first.layout.fields[: first.layout.key_size]
             self._first_keys[place] = key_of(DataType("struct", fields=fields)) or key
         if key != self._first_keys[place]:
-            self.changed_keys[index] = (
-                f"the key of the records for {index} has changed from {describe_key(self._first_keys[place])} to "
-                f"{describe_key(key)}, so it may lack documents: delete the index, and the sink builds a new one"
+            problem = (
+                f"the key of its records has changed from {describe_key(self._first_keys[place])} to "
+                f"{describe_key(key)}, and the sink replaces only indexes that it has created: "
+                "delete the index, and the sink builds a new one"
             )
+            self._held.hold(TableError(index, problem), record)
+            return False
         if len(known.fitting) < _SCHEMAS_MAX:
             known.fitting.add((record.key_schema, None))
+        return True
 
     def _load(self, action: Action) -> _Known:
         index = action.index
@@ -135,22 +139,19 @@ class Copies:
 
     def _create(self, action: Action) -> None:
         lacks_rows = self._held.has_earlier_records(action.index, action.record)
+        topic, number = action.record.topic_partition
+        extent = self._context.input.extent(topic)
         state = CopyState(
             key=key_of(action.record.key_schema),
             types=types_of(self._wanted(action)),
+            positions=() if extent is None else (positions.Position(topic, extent.topic_id, number, 0),),
             rebuild_reason="it is new, and its topic has earlier records" if lacks_rows else "",
         )
         self._cluster.create_index(action.index, {"mappings": meta_with(state, {})})
 
     def _ends(self, state: CopyState | None) -> dict[TopicPartition, int]:
-        positions = () if state is None else state.positions
-        extents = {topic: self._context.input.extent(topic) for topic in {position.topic for position in positions}}
-        ids = {topic: extent.topic_id for topic, extent in extents.items() if extent is not None}
-        return {
-            TopicPartition(position.topic, position.partition): position.end
-            for position in positions
-            if ids.get(position.topic) == position.topic_id
-        }
+        stored = () if state is None else state.positions
+        return {TopicPartition(position.topic, position.partition): position.end for position in stored}
 
     def _rebuild_reason(self, action: Action, known: _Known, state: CopyState) -> str:
         schemas = (action.record.key_schema, action.schema)

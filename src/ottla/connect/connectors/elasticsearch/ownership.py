@@ -9,6 +9,7 @@ from typing import Any, Final
 import msgspec
 from msgspec import Struct
 
+from ottla.connect.connectors.changes.rebuilding.positions import Position
 from ottla.connect.connectors.elasticsearch.indexes import RELAXED, has_own_rules
 from ottla.connect.connectors.elasticsearch.mappings import TEXT
 
@@ -16,15 +17,6 @@ _META: Final = "ottla"
 _PLAIN_TYPES: Final = ("boolean", "long", "double", "binary", "date")
 
 Fields = Mapping[str, dict[str, Any]]
-
-
-class Position(Struct, frozen=True):
-    """A rebuilt index has the records of a partition before ``end``."""
-
-    topic: str
-    topic_id: str
-    partition: int
-    end: int
 
 
 class CopyState(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -35,6 +27,7 @@ class CopyState(Struct, frozen=True, kw_only=True, omit_defaults=True):
     generation: str = ""
     """Each rebuild changes it."""
     positions: tuple[Position, ...] = ()
+    """Those at its creation, or at its last rebuild."""
     rebuild_reason: str = ""
     """If it has one, no task writes to the index."""
 

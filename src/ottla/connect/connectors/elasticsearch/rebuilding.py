@@ -4,7 +4,7 @@ The new index has the old one's settings, aliases and mapping, except for the fi
 """
 
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
 from typing import Any, Final
 from uuid import uuid4
 
@@ -14,15 +14,16 @@ from msgspec.structs import replace
 from ottla.connect.api import SinkContext, TopicPartition
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, TableError, describe_record
 from ottla.connect.connectors.changes.rebuilding import absence
+from ottla.connect.connectors.changes.rebuilding.positions import Position
 from ottla.connect.connectors.changes.rebuilding.rebuild import Steps
 from ottla.connect.connectors.changes.rebuilding.records import general_type, key_of, row_of, struct_for
 from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, id_of
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, RequestError, UnavailableError
+from ottla.connect.connectors.elasticsearch.incomplete import MARKER
 from ottla.connect.connectors.elasticsearch.indexes import Indexes, has_own_rules
 from ottla.connect.connectors.elasticsearch.ownership import (
     CopyState,
-    Position,
     meta_with,
     state_in,
     types_of,
@@ -43,6 +44,8 @@ class Tools(Struct, frozen=True, kw_only=True):
     cluster: Cluster
     actions: Actions
     new_indexes: Callable[[], Indexes]
+    merged_fields: dict[str, set[str]] | None
+    """If the sink merges rows into documents, which others may write too: the fields that it has read, by index."""
 
 
 class IndexTarget:
@@ -92,6 +95,7 @@ class IndexTarget:
 
     def load(self, samples: Sequence[Change], batches: Iterable[Sequence[Change]]) -> Steps:
         self._drop_leftovers()
+        yield from self._require_only_own_fields()
         indexes = self._tools.new_indexes()
         new = self._create(samples, indexes)
         for batch in batches:
@@ -99,6 +103,7 @@ class IndexTarget:
             while actions:
                 actions = self._write(actions)
                 yield bool(actions)
+        yield from self._require_only_own_fields()
 
     def swap(self, ends: Mapping[TopicPartition, int]) -> None:
         new = self._new
@@ -123,6 +128,20 @@ class IndexTarget:
         if self._new is not None:
             with suppress(RequestError, UnavailableError):  # The next rebuild tries again.
                 self._drop_leftovers()
+
+    def _require_only_own_fields(self) -> Steps:
+        """Raise ``TableError`` if a document has another writer's field. A mapping need not have those."""
+        state = state_in(self._cluster.mapping(self._name) or {})
+        if self._tools.merged_fields is None or state is None:
+            return
+        own = {*self._tools.merged_fields.get(self._name, ()), *state.types, MARKER}
+        with closing(self._cluster.other_fields(self._name, own)) as batches:
+            for others in batches:
+                if others:
+                    lost = ", ".join(f"the field {name}" for name in sorted(others))
+                    remedy = "remove that from the documents, or delete the index, and the sink builds a new one"
+                    raise TableError(self._name, f"replacing it would drop {lost}: {remedy}")
+                yield False
 
     def _stop_writers(self) -> None:
         """Keep the other tasks from writing to the old index, unless it is only going to be checked."""
@@ -158,17 +177,17 @@ class IndexTarget:
         old_state = state_in(mapping)
         if old_state is None or old_state.generation not in ("", self._generation):
             raise RequestError(f"{self._name} was replaced meanwhile; starting again")
-        row = general_type(struct_for(sample.layout) for sample in samples if sample.action != "delete")
-        wanted = indexes.fields(row, is_captured=True)
+        key = old_state.key
+        wanted = {}
+        if samples:
+            row = general_type(struct_for(sample.layout) for sample in samples if sample.action != "delete")
+            newest = samples[0].layout
+            key = key_of(replace(row, fields=newest.fields[: newest.key_size]))
+            wanted = indexes.fields(row, is_captured=True)
         unfit = unfit_fields(old_state, mapping, wanted)
         kept = {name: field for name, field in mapping.get("properties", {}).items() if name not in unfit}
         added = {} if has_own_rules(mapping) else {name: field for name, field in wanted.items() if name not in kept}
-        newest = samples[0].layout
-        self._new_state = CopyState(
-            key=key_of(replace(row, fields=newest.fields[: newest.key_size])),
-            types=old_state.types | types_of(added),
-            generation=uuid4().hex[:8],
-        )
+        self._new_state = CopyState(key=key, types=old_state.types | types_of(added), generation=uuid4().hex[:8])
         settings = {name: value for name, value in old["settings"]["index"].items() if name not in _SERVER_SETTINGS}
         definition: dict[str, Any] = {
             "settings": {"index": settings | {"hidden": True}},

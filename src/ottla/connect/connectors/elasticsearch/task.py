@@ -3,7 +3,7 @@
 import math
 from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
-from contextlib import suppress
+from contextlib import contextmanager, suppress
 from functools import partial
 from typing import Final
 
@@ -57,7 +57,13 @@ class BulkTask(ResumableTask[Action]):
         self._actions = Actions(config, layout, context.partition_counts)
         new_indexes = partial(Indexes, cluster, layout, compact_maps=config[settings.COMPACT_MAP_ENTRIES])
         self._indexes = new_indexes()
-        self._tools = Tools(context=context, cluster=cluster, actions=self._actions, new_indexes=new_indexes)
+        self._tools = Tools(
+            context=context,
+            cluster=cluster,
+            actions=self._actions,
+            new_indexes=new_indexes,
+            merged_fields={} if config[settings.WRITE_METHOD] == "upsert" else None,
+        )
         placeholder = config[PLACEHOLDER]
         self._held = HeldTables(
             self, Input(context=context, read=self._changes, placeholder=placeholder, backoff_seconds=RETRY_SECONDS)
@@ -68,6 +74,8 @@ class BulkTask(ResumableTask[Action]):
         can_replay = config[settings.BEHAVIOR_ON_VERSION_CONFLICT] in ("ignore", "warn")
         self._incomplete = IncompleteDocuments(cluster, can_replay=can_replay)
         self._can_replay = can_replay
+        self._other_retries = 0
+        """Of the requests for held indexes. Unlike ``retries``, they continue no put."""
 
     def assigned(self, offsets: Mapping[TopicPartition, int]) -> Mapping[TopicPartition, int]:
         self._incomplete.notices.release(offsets)
@@ -80,9 +88,14 @@ class BulkTask(ResumableTask[Action]):
         if self._config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete" and self._can_replay:
             self._held.missed(partition, offsets)
 
+    def put(self, records: Sequence[SinkRecord]) -> None:
+        if not self.retries:
+            with self._outside_of_steps():
+                self._held.note_records(records)
+        super().put(records)
+
     def plan(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
         on_null = self._config[settings.BEHAVIOR_ON_NULL_VALUES]
-        self._held.note_records(records)
         for record in self._keyless.others(records):
             if record.value is None and on_null != "delete":
                 if on_null == "fail":
@@ -118,20 +131,15 @@ class BulkTask(ResumableTask[Action]):
                 raise PermanentError(f"{error}; each restart would duplicate documents without an id") from error
             raise
         except UnavailableError as error:
-            if self.retries >= self._config[settings.MAX_RETRIES]:
-                raise
-            backoff_ms = backoff_delay(
-                self.retries, initial=self._config[settings.RETRY_BACKOFF_MS], longest=_BACKOFF_MS_MAX
-            )
-            raise RetriableError(str(error), backoff_ms=backoff_ms) from None
+            raise self._after_outage(error) from None
 
     def flush(self, offsets: Mapping[TopicPartition, int], *, closing: bool) -> Mapping[TopicPartition, int]:
         if not (closing or self.pending):
-            self._held.recover(offsets)
+            with self._outside_of_steps():
+                self._held.recover(offsets)
         self._incomplete.check()
         notices = self._incomplete.notices
         lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.unapplied.values()]
-        lines += self._copies.changed_keys.values()
         status = "; ".join(self._held.lines + lines + self._keyless.lines)
         self.context.waiting(status or None, kind="stalled" if self._held.is_stalled else "warning")
         return self._keyless.committable(notices.committable(self._held.committable(offsets)))
@@ -163,6 +171,25 @@ class BulkTask(ResumableTask[Action]):
         finally:
             self.pending.clear()
 
+    def _after_outage(self, error: UnavailableError) -> Exception:
+        """Return the error that has the worker try again, unless ``max.retries`` are used up."""
+        retries = self.retries + self._other_retries
+        if retries >= self._config[settings.MAX_RETRIES]:
+            return error
+        backoff_ms = backoff_delay(retries, initial=self._config[settings.RETRY_BACKOFF_MS], longest=_BACKOFF_MS_MAX)
+        return RetriableError(str(error), backoff_ms=backoff_ms)
+
+    @contextmanager
+    def _outside_of_steps(self) -> Iterator[None]:
+        """Apply ``max.retries`` to requests that ``put`` does not count."""
+        try:
+            yield
+        except (UnavailableError, RetriableError) as error:
+            failure = self._after_outage(error) if isinstance(error, UnavailableError) else error
+            self._other_retries += 1
+            raise failure from None
+        self._other_retries = 0
+
     def _valid_actions(self, records: Sequence[SinkRecord]) -> Iterator[Action]:
         """Yield the actions of records that are read again. The others were reported the first time."""
         deletes = self._config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete"
@@ -177,6 +204,9 @@ class BulkTask(ResumableTask[Action]):
             for action in self._valid_actions(records)
             if action.is_rebuildable
         ]
+        if (merged := self._tools.merged_fields) is not None:
+            for index, layout in {(change.table, change.layout) for change in changes}:
+                merged.setdefault(index, set()).update(field.name for field in layout.fields)
         return changes, len(records) - len(changes)
 
     def _admitted(self, batch: list[Action]) -> list[Action]:
@@ -248,7 +278,9 @@ class BulkTask(ResumableTask[Action]):
         self.pending.extendleft(reversed(again))
         if cause:
             if len(again) < len(batch):
-                self.retries = 0  # A cluster that accepts a part of each request is slow, not unavailable.
+                # A cluster that accepts a part of each request is slow, not unavailable.
+                self.retries = 0
+                self._other_retries = 0
             raise UnavailableError(cause)
 
     def _holds_index(self, action: Action) -> bool:

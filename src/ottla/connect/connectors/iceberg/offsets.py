@@ -4,12 +4,14 @@ Each commit has all of them, in its snapshot's summary and in a table property. 
 property outlasts the expiration of snapshots. Another property has the offsets of the first records that were written.
 """
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import Final
 
 import msgspec
 from pyiceberg.table.metadata import TableMetadata
 from pyiceberg.table.snapshots import Summary, ancestors_of
+
+from ottla.connect.connectors.changes.rebuilding.positions import Position
 
 MAIN: Final = "main"
 
@@ -44,6 +46,12 @@ def stored_offsets(metadata: TableMetadata, connector: str, branch: str) -> Offs
     latest = next(filter(None, (summary[summary_key(connector)] for summary in summaries if summary is not None)), None)
     text = latest or metadata.properties.get(property_key(connector, branch), "{}")
     return msgspec.json.decode(text, type=Offsets)
+
+
+def positions_in(offsets: Offsets) -> Iterator[Position]:
+    for name, end in offsets.items():
+        topic, partition, topic_id = name.split(":", 2)
+        yield Position(topic, topic_id, int(partition), end)
 
 
 def first_offsets(metadata: TableMetadata, connector: str, branch: str) -> Offsets:

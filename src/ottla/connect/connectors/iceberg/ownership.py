@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 from pyiceberg.schema import Schema
-from pyiceberg.types import NestedField
+from pyiceberg.types import ListType, NestedField, StringType
 
 from ottla.connect.connectors.changes.families import comment_for, differ, family_in, family_of
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX
@@ -38,6 +38,16 @@ def source_family(column: NestedField) -> str | None:
 def is_own(schema: Schema) -> bool:
     """Return True if the sink has created a table as a copy. Releases up to 0.4 left no sign of that."""
     return any(source_family(column) is not None for column in schema.fields)
+
+
+def times_as_text(schema: Schema) -> set[str]:
+    """Return the columns that the sink has created as text, for times outside a day."""
+    names = set()
+    for column in schema.fields:
+        held = column.field_type.element_type if isinstance(column.field_type, ListType) else column.field_type
+        if source_family(column) in ("time", "time[]") and isinstance(held, StringType):
+            names.add(column.name)
+    return names
 
 
 @lru_cache(LAYOUTS_MAX)

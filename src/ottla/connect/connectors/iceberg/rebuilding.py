@@ -27,6 +27,7 @@ from ottla.connect.connectors.changes.rebuilding.latest_rows import LatestRows
 from ottla.connect.connectors.changes.rebuilding.rebuild import Steps
 from ottla.connect.connectors.changes.rebuilding.records import change_of, general_type, row_of, struct_for
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Change, Layout
+from ottla.connect.connectors.changes.times import fields_outside_a_day, with_times_as_text
 from ottla.connect.connectors.changes.unchanged import Placeholders
 from ottla.connect.connectors.iceberg import ownership, schemas
 from ottla.connect.connectors.iceberg.data_files import FILE_BYTES_MAX, live_files, read_batches, write_files
@@ -106,6 +107,8 @@ class TableTarget:
         """The version for which the new schema was made."""
         self._schema = Schema()
         self._key_names: list[str] = []
+        self._times_as_text: set[str] = set()
+        """The columns in which an earlier load has found a time outside a day."""
         self._files: list[DataFile] = []
         """Those that no commit can refer to."""
 
@@ -135,8 +138,7 @@ class TableTarget:
         table = self._find()
         if table is None:
             return
-        names = msgspec.json.decode(table.properties.get(ownership.KEY_FIELDS, "[]"), type=list[str])
-        self._old_key = [schemas.find_column(table.schema(), name, self._options) for name in names]
+        self._old_key = [schemas.find_column(table.schema(), name, self._options) for name in _key_fields(table)]
         for task in live_files(table, MAIN):
             for batch in read_batches(table, task, Schema(*self._old_key)):
                 yield map(repr, keys_of(batch, self._old_key))
@@ -152,6 +154,11 @@ class TableTarget:
 
     def load(self, samples: Sequence[Change], batches: Iterable[Sequence[Change]]) -> Steps:
         self.close()
+        if not samples:
+            self._base = load_table(self._task.catalog, self._name, self._options)
+            self._schema = _continuing(self._base, self._base.schema())
+            self._key_names = _key_fields(self._base)
+            return
         table = self._with_new_schema(samples)
         keys = [schemas.find_column(self._schema, name, self._options) for name in self._key_names]
         columns = schemas.Columns(self._schema, self._options)
@@ -204,8 +211,9 @@ class TableTarget:
         newest = samples[0].layout
         self._key_names = [field.name for field in newest.fields[: newest.key_size]]
         row = general_type(struct_for(sample.layout) for sample in samples if sample.action != "delete")
+        row = with_times_as_text(ownership.with_families(row), self._times_as_text)
         try:
-            wanted = schemas.new_schema(ownership.with_families(row), self._options, self._key_names, inferred=False)
+            wanted = schemas.new_schema(row, self._options, self._key_names, inferred=False)
             if self._find() is None:
                 create_table(self._task.catalog, self._name, wanted, self._options, self._key_names)
             self._base = load_table(self._task.catalog, self._name, self._options)
@@ -230,6 +238,9 @@ class TableTarget:
             if lacking := [name for name in self._key_names if value[name] is None]:
                 raise UnfitRecordError(f"column {lacking[0]}: an ID is required")
         except ValueError as error:
+            if names := set(fields_outside_a_day(struct_for(change.layout), value)) - self._times_as_text:
+                self._times_as_text |= names
+                raise TableError(self._name, f"starting again with text in the column {min(names)}") from None
             problem = f"{describe_record(change.record)} does not fit the new table: {error}: {SNAPSHOT_REMEDY}"
             raise TableError(self._name, problem) from None
         return row
@@ -239,11 +250,13 @@ class TableTarget:
         connector = self._task.connector
         latest = load_table(self._task.catalog, self._name, self._options)
         stored = stored_offsets(latest.metadata, connector, MAIN)
-        is_ahead = any(stored.get(partition, 0) > end for partition, end in offsets.items())
+        # The offsets from before the rebuild may be of another log.
+        earlier = {} if self._old is None else stored_offsets(self._old.metadata, connector, MAIN)
+        is_ahead = any(end > offsets.get(name, 0) and end != earlier.get(name) for name, end in stored.items())
         if is_ahead or _structure(latest) != _structure(self._base):
             self._files = files
             raise ConcurrentChangeError("another writer has changed the table meanwhile; starting again")
-        text = encode(stored | offsets)
+        text = encode(offsets)
         replaced = FileChanges(added=files, removed=[task.file for task in live_files(latest, MAIN)])
         with self._begin(latest) as transaction:
             add_snapshot(transaction, latest, replaced, branch=MAIN, summary={summary_key(connector): text})
@@ -259,6 +272,10 @@ class TableTarget:
 
 class ConcurrentChangeError(Exception):
     """The new version of a table is not valid anymore."""
+
+
+def _key_fields(table: Table) -> list[str]:
+    return msgspec.json.decode(table.properties.get(ownership.KEY_FIELDS, "[]"), type=list[str])
 
 
 def _structure(table: Table) -> object:

@@ -16,7 +16,9 @@ from pyiceberg import types
 from pyiceberg.io.pyarrow import schema_to_pyarrow
 from pyiceberg.types import IcebergType, ListType, MapType, NestedField, StructType
 
+from ottla.connect.connectors.changes.times import is_time, microseconds_of, time_text
 from ottla.connect.connectors.changes.unchanged import UNCHANGED
+from ottla.connect.connectors.iceberg.ownership import is_own
 from ottla.connect.connectors.iceberg.schemas import Columns, infer
 from ottla.formats.java.numbers import to_float32
 from ottla.formats.types.arrow import arrow_writer, from_arrow
@@ -121,6 +123,8 @@ def _converter(columns: Columns, source: DataType | None, target: IcebergType) -
         # An inferred type has no maps, so their values add no columns.
         item = _column(columns, (source and source.items) or DataType("any"), target.value_field)
         return lambda value: [(key(name), item(entry)) for name, entry in _entries(value)]
+    if source is not None and is_time(source) and isinstance(target, types.StringType) and is_own(columns.schema):
+        return lambda value: time_text(microseconds_of(source, expect(value, int)))
     primitive, semantic = _primitive(target), None if source is None else logical_type(source)
     # Java's connector creates columns of the physical type for Debezium's dates and times.
     if source is None or semantic is None or (source.kind != "struct" and not isinstance(target, _TEMPORAL)):

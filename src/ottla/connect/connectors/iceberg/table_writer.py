@@ -4,7 +4,7 @@ Invariant: a commit requires the branch to be unchanged since its offsets were r
 before those offsets. So no record is added twice, whether the other writer is a zombie or an earlier attempt.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 
 from msgspec import Struct
 from pyiceberg.catalog import Catalog
@@ -14,6 +14,7 @@ from pyiceberg.table.update.snapshot import ManageSnapshots
 
 from ottla.connect.api import SinkRecord
 from ottla.connect.connectors.changes.errors import RebuildNeededError
+from ottla.connect.connectors.changes.rebuilding import positions
 from ottla.connect.connectors.iceberg.buffers import Appends, Buffer
 from ottla.connect.connectors.iceberg.destination import Destination, RewindError, Row, retry_conflicts
 from ottla.connect.connectors.iceberg.incomplete import IncompleteRows
@@ -24,6 +25,7 @@ from ottla.connect.connectors.iceberg.offsets import (
     encode,
     first_offsets,
     first_offsets_key,
+    positions_in,
     property_key,
     stored_offsets,
     summary_key,
@@ -50,6 +52,8 @@ class TaskResources(Struct, frozen=True, kw_only=True):
     """Returns True if several topics fill a table."""
     has_earlier_records: Callable[[str, SinkRecord], bool]
     """Returns True if a table that begins with a record may lack rows."""
+    is_from_another_log: Callable[[str, Iterable[positions.Position]], bool]
+    """Returns True if the topics from which a table was written have been replaced."""
 
 
 class TableWriter:
@@ -109,6 +113,9 @@ class TableWriter:
         if table is None:
             return False
         self._stored = stored_offsets(table.metadata, self._task.connector, self._options.branch)
+        if self._destination.is_own and self._task.is_from_another_log(self._name, positions_in(self._stored)):
+            self._destination.close()
+            raise RebuildNeededError(self._name, positions.REASON)
         self._firsts = first_offsets(table.metadata, self._task.connector, self._options.branch)
         self._task.show_incomplete(self._name, incomplete_rows(table, self._task.connector, self._options.branch))
         return True

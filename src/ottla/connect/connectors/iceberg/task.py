@@ -20,10 +20,11 @@ from ottla.client import TopicMetadata
 from ottla.client.sync import Admin
 from ottla.connect.api import BadRecordError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
 from ottla.connect.api.connector_settings import ERRORS_TOLERANCE
-from ottla.connect.connectors.changes.errors import TableError, describe_record
+from ottla.connect.connectors.changes.errors import RebuildNeededError, TableError, describe_record
 from ottla.connect.connectors.changes.notices import Notices
 from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input
+from ottla.connect.connectors.changes.times import fields_outside_a_day
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.iceberg import ownership
 from ottla.connect.connectors.iceberg.catalog import open_catalog
@@ -90,6 +91,7 @@ class IcebergSinkTask(SinkTask):
             has_siblings=self._has_siblings,
             is_merged=self._held.is_merged,
             has_earlier_records=self._held.has_earlier_records,
+            is_from_another_log=self._held.is_from_another_log,
         )
         self._warnings: list[str] = []
         self._notices = Notices()
@@ -180,8 +182,8 @@ class IcebergSinkTask(SinkTask):
 
     def _stored_names(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, str]:
         """Return the names that partitions have in a table's offsets."""
-        topics = _describe(self._context, {partition.topic for partition in partitions})
-        ids = {topic.name: topic.topic_id for topic in topics}
+        extents = {topic: self._context.input.extent(topic) for topic in {partition.topic for partition in partitions}}
+        ids = {topic: extent.topic_id for topic, extent in extents.items() if extent is not None}
         return {
             partition: f"{partition.topic}:{partition.partition}:{ids.get(partition.topic, '')}"
             for partition in partitions
@@ -254,6 +256,9 @@ class IcebergSinkTask(SinkTask):
                 raise
             self._keyless[table] = _Blockage(str(error), math.inf, dropped={partition: record.offset})
         except UnfitRecordError as error:
+            if (column := self._column_for_text(table, change)) is not None:
+                self._hold(RebuildNeededError(table, f"the column {column} has a time outside a day"), record)
+                return
             if not change.is_captured or self._config[ERRORS_TOLERANCE] == "all":
                 raise
             problem = f"{describe_record(record)} cannot be written: {error}"
@@ -261,6 +266,18 @@ class IcebergSinkTask(SinkTask):
                 # A new table would have the same types as one that the sink has created.
                 problem += f": {_CORRECT_REMEDY if self.can_rebuild(table) else REPLACE_REMEDY}"
             self._hold(TableError(table, f"{problem} (errors.tolerance=all would skip the record)"), record)
+
+    def _column_for_text(self, table: str, change: Change) -> str | None:
+        """Return a column of the sink's own table that takes a change's time only if it is rebuilt as text."""
+        if change.schema is None or not is_rebuildable(change, table_options(self._config, table)):
+            return None
+        names = set(fields_outside_a_day(change.schema, change.value))
+        if not (names and self.can_rebuild(table)):
+            return None
+        with suppress(NoSuchTableError, NoSuchNamespaceError):
+            # The record may be unfit for another reason.
+            names -= ownership.times_as_text(self._catalog.load_table(table).schema())
+        return min(names, default=None)
 
     def _hold(self, error: TableError, record: SinkRecord) -> None:
         self._held.hold(error, record)

@@ -112,6 +112,8 @@ class ColumnTypes:
         scale = options.money_scale
         self._types = _FIXED | {
             "bytea": binary.after(literals.parse_bytea),
+            "bpchar": _padded(options.char_mode),
+            "json": _literal("json", zero="") if options.json_mode == "literal" else _FIXED["json"],
             "date": date_type(self._times).after(literals.parse_date),
             "hstore": _hstore(options.hstore_mode),
             "interval": _interval(options.interval_mode),
@@ -198,6 +200,12 @@ def notation(column: Column) -> str:
 
 def _literal(type_name: str, *, zero: str) -> ValueType:
     return ValueType(DataType("string", name=POSTGRES_LITERAL, parameters=(("type", type_name),)), zero=zero)
+
+
+def _padded(mode: str) -> ValueType:
+    if mode == "literal":
+        return _literal("bpchar", zero="")
+    return text_type().after(lambda text: text.rstrip(" ")) if mode == "trimmed" else text_type()
 
 
 def _hstore(mode: str) -> ValueType:

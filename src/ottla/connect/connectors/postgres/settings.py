@@ -95,6 +95,8 @@ class Options(Struct, frozen=True, kw_only=True):
     unknown_mode: str
     numeric_mode: str
     array_mode: str
+    char_mode: str
+    json_mode: str
     money_scale: int
     placeholder: str
     """What stands for an unchanged TOAST value."""
@@ -127,6 +129,8 @@ class Options(Struct, frozen=True, kw_only=True):
             unknown_mode=config[UNKNOWN_HANDLING_MODE],
             numeric_mode=config[NUMERIC_HANDLING_MODE],
             array_mode=config[ARRAY_HANDLING_MODE],
+            char_mode=config[CHAR_HANDLING_MODE],
+            json_mode=config[JSON_HANDLING_MODE],
             money_scale=config[MONEY_FRACTION_DIGITS],
             placeholder=config[UNAVAILABLE_VALUE_PLACEHOLDER],
             is_reselected=reselected_columns(config),
@@ -322,6 +326,18 @@ _CAPTURE: Final = group(
         "An array is a list as in Debezium, or PostgreSQL's text, which keeps dimensions and bounds. "
         "The JDBC sink makes an array of it again.",
         *("list", "literal"),
+    ),
+    CHAR_HANDLING_MODE := choice(
+        "char.handling.mode",
+        "A `char(n)` is a string with its padding as in Debezium, a string without it, or PostgreSQL's text, "
+        "of which the JDBC sink makes a column that ignores the padding again.",
+        *("padded", "trimmed", "literal"),
+    ),
+    JSON_HANDLING_MODE := choice(
+        "json.handling.mode",
+        "A `json`, or a domain over it, is a document as in Debezium, or PostgreSQL's text. "
+        "The JDBC sink makes a `json` of that again, and not a `jsonb`, which would reorder its keys.",
+        *("document", "literal"),
     ),
     MONEY_FRACTION_DIGITS := Setting(
         "money.fraction.digits", Type.SHORT, "The scale of `money`.", 2, minimum=0, maximum=20

@@ -7,6 +7,7 @@ from typing import Any, Final, Protocol
 from ottla.connect.connectors.databases.model import Column, Database, Dialect
 from ottla.connect.verify.control import CannotTell
 from ottla.connect.verify.copy.queries import Selection, checksums_query, rows_query
+from ottla.services.errors import describe
 
 Rows = Generator[Sequence[Sequence[Any]], None, None]
 """Batches of rows, each of which is its bucket and then its values."""
@@ -52,8 +53,10 @@ class DatabaseSide:
 
     def __init__(self, connect: Callable[[], Database]) -> None:
         self._connect = connect
-        self._connection: Database | None = None
-        self.dialect = self._database.dialect
+        self._connection: Database | None = self._open()
+        self._outage: str | None = None
+        """Why connecting again has failed. Each further table would wait as long for the same answer."""
+        self.dialect = self._connection.dialect
 
     def close(self) -> None:
         if self._connection is not None:
@@ -92,15 +95,28 @@ class DatabaseSide:
 
     @property
     def _database(self) -> Database:
+        if self._connection is None and self._outage is None:
+            try:
+                self._connection = self._open()
+            except Exception as error:  # Each driver has errors of its own.
+                self._outage = describe(error).partition("\n")[0]
         if self._connection is None:
-            self._connection = database = self._connect()
+            raise CannotTell(f"the database is unavailable: {self._outage}")
+        return self._connection
+
+    def _open(self) -> Database:
+        database = self._connect()
+        try:
             for statement in _SESSIONS[database.dialect]:
                 database.execute(statement)
             if database.dialect == "mysql":
                 limits = "SHOW VARIABLES WHERE variable_name IN ('max_execution_time', 'max_statement_time')"
                 for limit, _ in database.execute(limits):  # MySQL's, or MariaDB's.
                     database.execute(f"SET {limit} = 0")
-        return self._connection
+        except BaseException:
+            database.close()
+            raise
+        return database
 
     @contextmanager
     def _about_table(self) -> Iterator[None]:

@@ -26,7 +26,10 @@ from ottla.connect.verify.findings import Findings
 from ottla.connect.verify.reports import TableReport
 from ottla.connect.verify.sink.verification import verify_sink
 from ottla.connect.verify.topics import open_topics
+from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
+
+log = get_logger(__name__)
 
 ROUND_SECONDS_MIN: Final = 2.0
 """A PostgreSQL source looks for DDL every second."""
@@ -150,7 +153,10 @@ class _Comparison:
 
 def _reason(error: Exception) -> str:
     """Whatever goes wrong with one table, the others get their answers."""
-    return str(error) if isinstance(error, CannotTell) else f"it cannot be compared: {describe(error)}"
+    if isinstance(error, CannotTell):
+        return str(error)
+    log.error("a table cannot be compared", exc_info=error)
+    return f"it cannot be compared: {describe(error)}"
 
 
 def _select(pairs: Mapping[TableId, Pair], control: Control) -> tuple[dict[TableId, Pair], dict[TableId, TableReport]]:

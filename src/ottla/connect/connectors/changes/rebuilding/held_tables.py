@@ -5,7 +5,7 @@ may work again, they are read again from the topic. Each task that needs a rebui
 """
 
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import closing
 from typing import Final, Protocol
 
@@ -15,6 +15,7 @@ from ottla.connect.api import SinkRecord, TopicPartition
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, RebuildNeededError, TableError
 from ottla.connect.connectors.changes.holds import Holds
 from ottla.connect.connectors.changes.rebuilding import absence
+from ottla.connect.connectors.changes.rebuilding.positions import Position, is_from_another_log
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input, Rebuild, Target
 from ottla.connect.connectors.changes.rebuilding.routes import Routes, has_earlier_records
 from ottla.connect.connectors.changes.rows import Change
@@ -84,6 +85,7 @@ class HeldTables:
         self._gaps = Holds()
         self._absence = absence.Absence(given.context)
         self._is_catching_up = False
+        self._from_this_log: set[str] = set()
         self._committed: dict[TopicPartition, int] = {}
 
     @property
@@ -157,6 +159,15 @@ class HeldTables:
         # A topic that is spread over tables, such as one for each day, has earlier records for each new one.
         return self._is_catching_up or set(self.routes.tables_of(topic)) <= {table}
 
+    def is_from_another_log(self, table: str, positions: Iterable[Position]) -> bool:
+        """Return True if the topics from which a table was written up to these positions have been replaced."""
+        if table in self._from_this_log:
+            return False
+        if is_from_another_log(positions, self._context.input.extent):
+            return True
+        self._from_this_log.add(table)
+        return False
+
     def first_change(self, table: str, record: SinkRecord) -> Change | None:
         """Return the oldest write that a record's topic has for a table, if that can be read now."""
         return None if self._is_catching_up else self.routes.first_change(record.topic_partition.topic, table)
@@ -175,6 +186,7 @@ class HeldTables:
     def assigned(self, partitions: Mapping[TopicPartition, int]) -> None:
         """Take on partitions with their committed offsets, also those whose topic was created again."""
         self._committed.update(partitions)
+        self._from_this_log.clear()
         self._absence.assigned(partitions)
         self._gaps.release(partitions)
         for hold in self._held.values():

@@ -110,7 +110,10 @@ def obstacle(plan: Plan, *, unknown_rows: int, is_forced: bool, seconds_without_
 
 
 def lost_rows(count: int) -> Obstacle:
-    return Obstacle(f"it would lose {_rows(count)} that the topic does not have: {_REMEDY}")
+    remedy = f"{SNAPSHOT_REMEDY}, and if this message remains, delete those rows, or rename the copy"
+    return Obstacle(
+        f"it would lose {_rows(count)} that the topic does not have: {remedy}; `ottla connect resync` gives them up"
+    )
 
 
 def _source(usage: Usage, newest: Version, families: dict[str, str], unreliable: set[str]) -> Source:

@@ -45,7 +45,8 @@ class Target(Protocol):
     def load(self, samples: Sequence[Change], batches: Iterable[Sequence[Change]]) -> Steps:
         """Write the new version, and yield after each batch. A later change replaces one with the same key.
 
-        ``samples`` has a change of each layout. The first is the newest, and gives the table its key.
+        ``samples`` has a change of each layout. The first is the newest, and gives the table its key. Without any,
+        the new version is the old one without its rows.
         """
         ...
 
@@ -128,7 +129,7 @@ class Rebuild:
             exists = self._target.exists()
             self._has_old_keys &= exists
             plan = plan_for(self._rows.usages())
-            if not plan.sources:
+            if not (plan.sources or exists):
                 return
             found = obstacle(
                 plan,
@@ -138,6 +139,7 @@ class Rebuild:
             )
             if found is not None:
                 yield from self._wait(found.reason, is_blocked=found.is_lasting)
+                yield from self._review_unknown_rows()
             elif (yield from self._try_load(plan)) and (yield from self._try_swap()):
                 return
 
@@ -149,6 +151,7 @@ class Rebuild:
                 yield from self._read(topic)
             if self._rows.unknown_count:
                 yield from self._wait(lost_rows(self._rows.unknown_count).reason)
+                yield from self._review_unknown_rows()
 
     def _wait(self, reason: str, seconds: float = 0.0, *, is_blocked: bool = True) -> Steps:
         self.status = reason
@@ -166,11 +169,16 @@ class Rebuild:
         while (reason := self._target.obstacle()) is not None:
             yield from self._wait(reason, self._given.backoff_seconds)
 
+    def _review_unknown_rows(self) -> Steps:
+        """Find out if the user has deleted the rows that keep the rebuild waiting."""
+        if self._rows.unknown_count and time.monotonic() >= self._next_key_check + self._given.backoff_seconds:
+            yield from self._read_old_keys()
+
     def _read_old_keys(self) -> Steps:
-        if not self._has_old_keys:
-            return
         start = time.monotonic()
         self._rows.forget_old_keys()
+        if not self._has_old_keys:
+            return
         with closing(self._target.old_keys()) as batches:
             for keys in batches:
                 self._rows.add_old_keys(keys)

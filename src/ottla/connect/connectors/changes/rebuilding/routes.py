@@ -32,6 +32,9 @@ class Routes:
     def tables_of(self, topic: str) -> list[str]:
         if topic not in self._tables:
             self.sample(topic)
+        return self.known_tables_of(topic)
+
+    def known_tables_of(self, topic: str) -> list[str]:
         return sorted(self._tables.get(topic, ()))
 
     def topics_of(self, table: str) -> list[str]:

@@ -40,7 +40,7 @@ _TYPES: Final[Mapping[str | None, tuple[str, str, str]]] = {
 }
 """By kind or semantic name, for each of the dialects."""
 _LITERAL_TYPES: Final = {
-    **{name: name.upper() for name in ("numeric", "bytea", "uuid", "json", "jsonb", "date", "interval")},
+    **{name: name.upper() for name in ("numeric", "bytea", "uuid", "json", "jsonb", "date", "interval", "bpchar")},
     **{name: name.upper() for name in ("time", "timetz", "timestamp", "timestamptz")},
     "bool": "BOOLEAN",
     "int2": "SMALLINT",
@@ -57,7 +57,7 @@ _FAMILIES: Final[Mapping[str, Family]] = {
     **dict.fromkeys(("TINYINT", "SMALLINT", "INT", "INTEGER", "BIGINT"), "integer"),
     **dict.fromkeys(("REAL", "FLOAT", "DOUBLE"), "float"),
     **dict.fromkeys(("NUMERIC", "DECIMAL"), "decimal"),
-    **dict.fromkeys(("TEXT", "LONGTEXT", "CHAR", "VARCHAR"), "text"),
+    **dict.fromkeys(("TEXT", "LONGTEXT", "CHAR", "VARCHAR", "BPCHAR"), "text"),
     **dict.fromkeys(("BYTEA", "BLOB", "LONGBLOB", "VARBINARY"), "binary"),
     **dict.fromkeys(("JSON", "JSONB"), "json"),
     **dict.fromkeys(("BIT", "VARBIT"), "bit"),

@@ -25,25 +25,24 @@ _MYSQL_INDEXED_CHARACTERS: Final = 640
 """In all columns together. A key has at most 3,072 bytes."""
 
 
-def delete_rows(session: Session, changes: Sequence[Change]) -> bool:
-    """Delete one equal row for each change. Return False if some were not found."""
+def delete_rows(session: Session, changes: Sequence[Change]) -> int:
+    """Delete one equal row for each change, and return how many were found."""
     database = session.database
     table = session.destinations.find(changes[0].table)
     assert table is not None
     encoder = session.destinations.encoder(table, changes[0].layout, "insert")
     indexed = _indexed_columns(table, {field.name.lower() for field in changes[0].layout.fields})
     conditions: Counter[str] = Counter()
-    is_complete = True
     for change in changes:
         try:
             row = encoder.encode(change)
         except (MisfitError, ValueError):  # The table cannot have such a row.
-            is_complete = False
             continue
         pairs = list(zip(row.statement.columns, row.values, strict=True))
         terms = [_equals(database, column, value) for column, value in pairs]
         terms += [_lookup(database, *pair) for pair in pairs if pair[0].family == "text" and pair[0] in indexed]
         conditions[" AND ".join(terms)] += 1
+    total = 0
     for condition, count in conditions.items():
         if database.dialect == "mysql":
             database.execute(f"DELETE FROM {table.sql} WHERE {condition} LIMIT {count}")
@@ -52,8 +51,8 @@ def delete_rows(session: Session, changes: Sequence[Change]) -> bool:
             place = "(tableoid, ctid)" if database.dialect == "postgres" else "rowid"
             found = f"SELECT {place.strip('()')} FROM {table.sql} WHERE {condition} LIMIT {count}"
             deleted = len(database.execute(f"DELETE FROM {table.sql} WHERE {place} IN ({found}) RETURNING 1"))
-        is_complete &= deleted == count
-    return is_complete
+        total += deleted
+    return total
 
 
 def create_index(database: Database, table: Table, example: Change) -> None:
@@ -118,6 +117,8 @@ def _lookup(database: Database, column: Column, value: Any) -> str:
     """Return a condition on a text that the index can serve. It follows from ``_equals``."""
     name = database.quote(column.name)
     if database.dialect == "postgres":
+        if column.type == "bpchar" and value is not None:
+            value = str(value).rstrip(" ")  # As the cast to text does.
         return f"hashtext({name}) " + ("IS NULL" if value is None else f"= hashtext({database.literal(str(value))})")
     return f"{name} IS NULL" if value is None else f"{name} = {database.literal(value)}"
 

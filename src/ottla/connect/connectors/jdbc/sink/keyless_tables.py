@@ -4,12 +4,15 @@ Such a table is a multiset: an event adds a row, or removes one that equals its 
 wrong, so each transaction also stores the topic's offset in the target. The source begins every snapshot with a
 truncate event. Whenever a copy cannot follow, it is therefore enough to skip events until the next one, and to store
 the cause for the status. Because that event empties the whole copy, a copy has only one source table.
+
+Nothing tells a user's row from the others. So the sink counts those that it has written, and keeps the content of a
+copy that has more in another table before it empties it.
 """
 # ruff: noqa: S608 - names are quoted, and values are the driver's literals
 
 from collections.abc import Collection, Sequence
 from contextlib import suppress
-from itertools import groupby
+from itertools import count, groupby
 from operator import attrgetter
 from typing import Final, NamedTuple
 
@@ -36,7 +39,8 @@ from ottla.connect.connectors.jdbc.sink.waiting.store import WaitingStore
 OFFSETS_TABLE: Final = "_ottla_offsets"
 _OFFSETS_COLUMNS: Final = (
     "id CHAR(12) PRIMARY KEY, table_name TEXT, "
-    "topic VARCHAR(249), origin TEXT, topic_id VARCHAR(40), next_offset BIGINT, has_table SMALLINT, problem TEXT"
+    "topic VARCHAR(249), origin TEXT, topic_id VARCHAR(40), next_offset BIGINT, has_table SMALLINT, problem TEXT, "
+    "row_count BIGINT, kept_table TEXT"
 )
 
 
@@ -53,6 +57,10 @@ class _Position(NamedTuple):
     """False until the first row, for which the table is created."""
     problem: str = ""
     """Why the table differs from its source."""
+    row_count: int = 0
+    """The rows that the sink has written, and not deleted."""
+    kept_table: str = ""
+    """The last one that has got the table's content, with the rows of another writer."""
 
 
 class KeylessTables:
@@ -65,18 +73,24 @@ class KeylessTables:
         self._reader = ChangeReader(self._options)
         self._topic_ids: dict[str, str] = {}
         self._problems: dict[str, str] = {}
+        self._kept: dict[str, str] = {}
         self._topics: set[str] = set()
         self._is_loaded = True
 
     @property
     def needs_database(self) -> bool:
         """Return True if ``refresh`` is due."""
-        return bool(self._problems) or not self._is_loaded
+        return bool(self._problems or self._kept) or not self._is_loaded
 
     @property
     def lines(self) -> list[str]:
         """The lines for the task's status."""
-        return [
+        kept = [
+            f"the copy {table} had rows that the sink has not written, so its content from before a snapshot is kept "
+            f"in {name}: take what you need, and drop that table"
+            for table, name in sorted(self._kept.items())
+        ]
+        return kept + [
             f"the copy {table} of a table without a key differs from it, because {cause}: run `ottla connect resync`"
             for table, cause in sorted(self._problems.items())
         ]
@@ -90,12 +104,12 @@ class KeylessTables:
 
     def refresh(self, database: Database) -> None:
         """Read the stored problems. That of a table ends when it is rebuilt with a key."""
-        query = f"SELECT table_name, topic, problem FROM {OFFSETS_TABLE} WHERE problem <> ''"
+        query = f"SELECT table_name, topic, problem, kept_table FROM {OFFSETS_TABLE}"
         rows = database.execute(query) if database.columns(OFFSETS_TABLE) else ()
         session = Session(database, self._options, self._store)
-        self._problems = {
-            name: problem for name, topic, problem in rows if topic in self._topics and not _has_key(session, name)
-        }
+        own = [(name, problem, kept) for name, topic, problem, kept in rows if topic in self._topics]
+        self._problems = {name: problem for name, problem, _ in own if problem and not _has_key(session, name)}
+        self._kept = {name: kept for name, _, kept in own if kept and session.destinations.find(kept) is not None}
         self._is_loaded = True
 
     def write(self, database: Database, records: Sequence[SinkRecord]) -> list[SinkRecord]:
@@ -120,10 +134,12 @@ class KeylessTables:
         return others
 
     def prepare_rebuild(self, session: Session, name: str) -> None:
-        """Keep the index for deletes from being carried over to a table with a key. Raises ``TableError``."""
+        """Before a table gets a key, keep a user's rows, and drop the index for deletes. Raises ``TableError``."""
         if self._options.copies_keyless and (table := session.destinations.find(name)) is not None:
             with about_table(session.database, name):
                 drop_index(session.database, table)
+                if not _has_key(session, name) and (stored := self._position(session.database, name)) is not None:
+                    self._store_position(session.database, name, _keep_foreign_rows(session, table, stored))
 
     def _write_run(self, session: Session, name: str, records: list[SinkRecord]) -> None:
         database = session.database
@@ -136,12 +152,13 @@ class KeylessTables:
             records = [record for record in records if record.offset >= stored.offset]
         if not records:
             return
+        if stored is not None:
+            start = start._replace(row_count=stored.row_count, kept_table=stored.kept_table)
         # Any stored position lets the next snapshot empty the table.
         if table is not None and stored is None and not is_own(table) and _has_rows(database, table):
             raise TableError(name, "it has no key, and rows that the sink has not written: empty or rename it")
         if truncates := [index for index, record in enumerate(records) if record.value["op"] == "t"]:
-            self._empty(database, name, table, start)
-            stored = start
+            stored = self._empty(session, name, table, start)
             records = records[truncates[-1] + 1 :]
         elif stored is None or stored.topic_id != topic_id or (stored.has_table and table is None):
             problem = (stored and stored.problem) or "it lacks the beginning of its snapshot"
@@ -151,7 +168,7 @@ class KeylessTables:
         removed = [self._read(record, "before") for record in records if record.value["before"] is not None]
         if table is not None and (added or removed) and not self._retype(database, table, (added or removed)[0].layout):
             problem = "a column has another type, and no snapshot has followed"
-            self._store_position(database, name, start._replace(problem=problem))
+            self._store_position(database, name, stored._replace(topic_id="", offset=0, problem=problem))
             return
         position = stored._replace(topic_id=topic_id, offset=end, has_table=table is not None or bool(added))
         try:
@@ -188,9 +205,11 @@ class KeylessTables:
         def finish(_: Database) -> None:
             # The inserts go first. In a multiset that gives the same result, and each delete finds its row.
             problem = position.problem
-            if removed and not (position.has_table and delete_rows(session, removed)):
+            deleted = delete_rows(session, removed) if removed and position.has_table else 0
+            if deleted < len(removed):
                 problem = problem or "a row that the source has deleted was not found"
-            self._store_position(database, name, position._replace(problem=problem))
+            row_count = position.row_count + len(added) - deleted
+            self._store_position(database, name, position._replace(problem=problem, row_count=row_count))
 
         session = Session(database, self._options, self._store, before_commit=finish)
         table = session.prepare(removed if position.has_table else []).get(name)
@@ -212,12 +231,16 @@ class KeylessTables:
         assert change is not None
         return change
 
-    def _empty(self, database: Database, name: str, table: Table | None, start: _Position) -> None:
+    def _empty(self, session: Session, name: str, table: Table | None, start: _Position) -> _Position:
         """The position goes first, so that after a crash the truncate event is applied again."""
+        database = session.database
+        if table is not None:
+            start = _keep_foreign_rows(session, table, start)
         self._store_position(database, name, start)
         if table is not None:
             drop_index(database, table)
             database.execute(f"DELETE FROM {table.sql}")
+        return start._replace(row_count=0)
 
     def _retype(self, database: Database, table: Table, layout: Layout) -> bool:
         """Give the columns of an empty table the source's types. Return False if a table with rows needs that."""
@@ -254,7 +277,7 @@ class KeylessTables:
         if not database.columns(OFFSETS_TABLE):
             charset = " CHARACTER SET utf8mb4" if database.dialect == "mysql" else ""
             database.execute(f"CREATE TABLE IF NOT EXISTS {OFFSETS_TABLE} ({_OFFSETS_COLUMNS}){charset}")
-        columns = "topic, origin, topic_id, next_offset, has_table, problem"
+        columns = "topic, origin, topic_id, next_offset, has_table, problem, row_count, kept_table"
         rows = database.execute(f"SELECT {columns} FROM {OFFSETS_TABLE} WHERE id = '{digest(name)}'")
         return _Position(*rows[0]) if rows else None
 
@@ -264,6 +287,8 @@ class KeylessTables:
         database.execute(f"INSERT INTO {OFFSETS_TABLE} VALUES ({', '.join(map(database.literal, values))})")
         if position.problem:
             self._problems[name] = position.problem
+        if position.kept_table:
+            self._kept[name] = position.kept_table
 
 
 def is_keyless_event(record: SinkRecord) -> bool:
@@ -278,6 +303,19 @@ def _origin_of(record: SinkRecord) -> str:
     source = record.value.get("source")
     parts = [source.get(part) for part in ("db", "schema", "table")] if isinstance(source, dict) else []
     return ".".join(str(part) for part in parts if part) or record.topic_partition.topic
+
+
+def _keep_foreign_rows(session: Session, table: Table, position: _Position) -> _Position:
+    """Copy a table that has more rows than the sink has written, and return the position that names that copy."""
+    database = session.database
+    ((row_count,),) = database.execute(f"SELECT count(*) FROM {table.sql}")
+    if row_count <= position.row_count:
+        return position
+    *schema, _ = session.destinations.parts(table.name)
+    candidates = ([*schema, f"_ottla_kept_{digest(table.name)}_{number}"] for number in count(1))
+    kept = next(parts for parts in candidates if not database.columns(*parts))
+    database.execute(f"CREATE TABLE {database.quote(*kept)} AS SELECT * FROM {table.sql}")
+    return position._replace(row_count=row_count, kept_table=".".join(kept))
 
 
 def _has_key(session: Session, name: str) -> bool:

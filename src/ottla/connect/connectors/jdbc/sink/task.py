@@ -30,7 +30,7 @@ from ottla.connect.connectors.changes.errors import RebuildNeededError, TableErr
 from ottla.connect.connectors.changes.events import is_change_event
 from ottla.connect.connectors.changes.holds import Hold, Holds
 from ottla.connect.connectors.changes.keyless import KeylessEvents
-from ottla.connect.connectors.changes.rebuilding import absence
+from ottla.connect.connectors.changes.rebuilding import absence, positions
 from ottla.connect.connectors.changes.rebuilding.routes import Routes, has_earlier_records
 from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.databases.address import Address
@@ -41,6 +41,7 @@ from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.evolution import is_own
 from ottla.connect.connectors.jdbc.sink.keyless_tables import KeylessTables, is_keyless_event
 from ottla.connect.connectors.jdbc.sink.options import Options
+from ottla.connect.connectors.jdbc.sink.rebuilding.positions import Positions
 from ottla.connect.connectors.jdbc.sink.rebuilding.rebuilds import Rebuilds, RequestsChangedError
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import Request
 from ottla.connect.connectors.jdbc.sink.rebuilding.target import Surroundings
@@ -81,6 +82,8 @@ class JdbcSinkTask(SinkTask):
         )
         self._holds = Holds()
         self._absence = absence.Absence(context)
+        self._positions = Positions(context, self._routes)
+        self._follows_deletes = options.rebuilds and options.deletes
         self._is_idle = True
         """There has been no put since the last flush."""
         self._backlog_time = time.monotonic()
@@ -102,7 +105,9 @@ class JdbcSinkTask(SinkTask):
         self._keyless.release(offsets)
         self._keyless_tables.assigned(offsets)
         self._holds.release(offsets)
-        self._absence.assigned(offsets)
+        if self._follows_deletes:
+            self._absence.assigned(offsets)
+            self._positions.assigned(offsets)
         for partition in offsets:
             self._store.release(partition)
         return offsets
@@ -116,8 +121,9 @@ class JdbcSinkTask(SinkTask):
         if len(records) >= _BACKLOG_RECORDS:
             self._backlog_time = time.monotonic()
         self._holds.forget_missed_plain_records(records)
+        self._rebuild_after_restore()
         with self._connected() as session:
-            for record in self._absence.overdue(records) if self._options.rebuilds and self._options.deletes else ():
+            for record in self._absence.overdue(records):
                 self._rebuild_after_absence(session, record.topic_partition.topic)
             tombstones = (record for record in records if record.value is None and self._options.deletes)
             for topic in {record.topic_partition.topic for record in tombstones if self._reader.lacks_table(record)}:
@@ -125,6 +131,8 @@ class JdbcSinkTask(SinkTask):
             self._write(session, self._keyless.others(self._write_keyless(session, records)))
 
     def flush(self, offsets: Mapping[TopicPartition, int], *, closing: bool) -> Mapping[TopicPartition, int]:
+        if not closing:
+            self._rebuild_after_restore()
         if self._store.counts() or self._holds.held or self._rebuilds.needs_database:
             with self._connected() as session:
                 self._refresh(session)
@@ -137,6 +145,8 @@ class JdbcSinkTask(SinkTask):
         if self._keyless_tables.needs_database and not closing:
             with self._connected() as session:
                 self._keyless_tables.refresh(session.database)
+        if self._follows_deletes and not closing:
+            self._store_positions(self._holds.written(offsets))
         if not (self._holds.held or self._rebuilds.pending):
             self._context.input.release()
         self._is_idle = True
@@ -150,7 +160,8 @@ class JdbcSinkTask(SinkTask):
     def rebuild(self, topic: str) -> None:
         """Begin to replace a topic's tables by the rows that it has. Raises ``TableError`` if the sink may not."""
         with self._connected() as session:
-            for name in self._routes.tables_of(topic):
+            waiting = [name for name, request in self._rebuilds.pending.items() if topic in request.topics]
+            for name in self._routes.tables_of(topic) or waiting:
                 table = session.destinations.find(name)
                 if not self._options.rebuilds:
                     raise TableError(
@@ -176,6 +187,19 @@ class JdbcSinkTask(SinkTask):
 
     def first_change(self, change: Change) -> Change | None:
         return self._routes.first_change(change.record.topic_partition.topic, change.table)
+
+    def _rebuild_after_restore(self) -> None:
+        if not self._positions.needs_check(self._rebuilds.pending):
+            return
+        with self._connected() as session:
+            for name, topics in self._positions.check(session).items():
+                self._rebuilds.request(session.database, Request(table=name, reason=positions.REASON, topics=topics))
+            self._refresh(session)
+
+    def _store_positions(self, written: Mapping[TopicPartition, int]) -> None:
+        if due := self._positions.due(written, self._rebuilds.pending):
+            with self._connected() as session:
+                self._positions.store(session, due)
 
     def _rebuild_after_absence(self, session: Session, topic: str) -> None:
         for name in self._routes.tables_of(topic):
@@ -279,6 +303,7 @@ class JdbcSinkTask(SinkTask):
         for applied in rebuilds.applied:
             self._holds.note_rebuilt(applied.partition, applied.end)
         replaced = rebuilds.pending.keys() | {applied.table for applied in rebuilds.applied}
+        self._positions.forget(replaced)
         # Waiting changes are encoded for the old table. They are read again, unless the rebuild applies them.
         for table in replaced & self._store.counts().keys():
             for partition, offset in self._store.first_offsets(table).items():

@@ -18,10 +18,11 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import DataType
+from ottla.connect.connectors.changes.times import time_text
 from ottla.connect.connectors.databases.model import Column, Dialect
 from ottla.connect.connectors.jdbc.sink.changes import ANY
 from ottla.connect.connectors.jdbc.sink.encoding.geometries import geometry_encoder
-from ottla.connect.connectors.jdbc.sink.encoding.temporal_text import temporal_encoder, time_text
+from ottla.connect.connectors.jdbc.sink.encoding.temporal_text import temporal_encoder
 from ottla.formats.java.datetimes.zones import Zone
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.debezium import TIME, VARIABLE_SCALE_DECIMAL, logical_type, with_logical_types

@@ -12,6 +12,7 @@ from typing import Any, Final
 from msgspec import to_builtins
 
 from ottla.connect.api import DataType
+from ottla.connect.connectors.changes.times import time_text
 from ottla.connect.connectors.databases.model import Column
 from ottla.formats.java.datetimes.calendar import CYCLE_DAYS
 from ottla.formats.java.datetimes.zones import Zone
@@ -56,14 +57,6 @@ def temporal_encoder(field: DataType, column: Column, zone: Zone) -> Convert | N
         return write(value * nanoseconds // 1000) if abs(value) < INFINITE_TIMESTAMP else _infinity(value)
 
     return encode
-
-
-def time_text(microseconds: int) -> str:
-    """Return a time of day or a duration in hours, minutes and seconds."""
-    seconds, fraction = divmod(abs(microseconds), 1_000_000)
-    minutes, second = divmod(seconds, 60)
-    text = f"{'-' * (microseconds < 0)}{minutes // 60:02}:{minutes % 60:02}:{second:02}"
-    return f"{text}.{fraction:06}" if fraction else text
 
 
 def _plain_encoder(field: DataType, column: Column, zone: Zone) -> Convert | None:

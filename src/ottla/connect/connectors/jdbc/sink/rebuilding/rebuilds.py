@@ -17,6 +17,7 @@ from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.databases.model import Database
 from ottla.connect.connectors.databases.sqlite import Sqlite
 from ottla.connect.connectors.jdbc.sink.errors import about_table
+from ottla.connect.connectors.jdbc.sink.rebuilding.positions import remove_positions
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import Applied, Entry, Request, RequestTable
 from ottla.connect.connectors.jdbc.sink.rebuilding.target import Surroundings, TableTarget
 from ottla.runtime.logging import get_logger
@@ -65,10 +66,11 @@ class Rebuilds:
 
     @property
     def lines(self) -> list[str]:
-        """The lines for the task's status."""
+        """The lines for the task's status. Each rebuild is in that of the task that runs it."""
         lines = []
-        for table, request in self.pending.items():
-            status = "another task does that"
+        for request in self._own_requests():
+            table = request.table
+            status = "starting"
             if table in self._running:
                 status = self._running[table].status
             elif table in self._failures:
@@ -123,7 +125,7 @@ class Rebuilds:
 
     def advance(self, database: Database, seconds: float) -> None:
         """Work on this task's rebuilds for about so long."""
-        own = [request for table, request in self.pending.items() if self._context.owns(table)]
+        own = self._own_requests()
         deadline = time.monotonic() + seconds
         for number, request in enumerate(own):
             now = time.monotonic()
@@ -154,6 +156,9 @@ class Rebuilds:
         if self._memory is not None:
             self._memory.close()
 
+    def _own_requests(self) -> list[Request]:
+        return [request for table, request in self.pending.items() if self._context.owns(table)]
+
     def _advance(self, database: Database, request: Request, deadline: float) -> None:
         table = request.table
         if table in self._running and self._running[table].is_forced != request.is_forced:
@@ -174,6 +179,8 @@ class Rebuilds:
             if not rebuild.is_check
         ]
         self._stop([table])
+        if not rebuild.is_check:
+            remove_positions(database, table)
         requests = [entry for entry in self._entries if isinstance(entry, Request) and entry.table == table]
         self._requests(database).complete(requests, results)
         if not rebuild.is_check:

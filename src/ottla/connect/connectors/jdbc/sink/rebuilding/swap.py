@@ -1,7 +1,7 @@
 """Replaces a table by its rebuilt version in one step, and keeps what users have added to it.
 
-Indexes, defaults, grants and views are carried over.
- Anything that cannot be keeps the old table in its place, and is named.
+Indexes, defaults, grants, views, storage parameters and comments are carried over. Anything that cannot be keeps the
+old table in its place, and is named.
 """
 # ruff: noqa: S608 - names are quoted, and values are the driver's literals
 
@@ -37,6 +37,19 @@ _POSTGRES_RESTORE: Final = """
 WITH grants AS (
   SELECT c.oid, privilege_type, is_grantable, CASE grantee WHEN 0 THEN 'PUBLIC' ELSE grantee::regrole::text END AS role
   FROM pg_class c, aclexplode(relacl) WHERE c.oid IN ({table}, {new}) AND grantee <> relowner
+), indexes AS (
+  SELECT indexrelid::regclass AS index, relname, reloptions, indisclustered, indisreplident
+  FROM pg_index JOIN pg_class ON oid = indexrelid WHERE indrelid = {table}
+), parameters (kind, relation, prefix, options) AS (
+  SELECT 'TABLE', {table}, '', reloptions FROM pg_class WHERE oid = {table}
+  UNION SELECT 'TABLE', {table}, 'toast.', reloptions FROM pg_class
+    WHERE oid = (SELECT reltoastrelid FROM pg_class WHERE oid = {table})
+  UNION SELECT 'INDEX', index, '', reloptions FROM indexes
+), columns AS (
+  SELECT old.attname, old.attstattarget, old.attoptions, old.attstorage, new.attstorage AS new_storage,
+    old.atttypid = new.atttypid AS has_same_type
+  FROM pg_attribute old JOIN pg_attribute new ON (new.attrelid, new.attname) = ({new}, old.attname)
+  WHERE old.attrelid = {table} AND old.attnum > 0
 ), statements (step, action) AS (
   SELECT 1, format('ALTER TABLE %s RENAME CONSTRAINT %I TO %I', {table}, new.conname, old.conname)
     FROM pg_constraint old, pg_constraint new
@@ -57,6 +70,22 @@ WITH grants AS (
     FROM pg_attrdef JOIN pg_attribute old ON (old.attrelid, old.attnum) = (adrelid, adnum)
     JOIN pg_attribute new ON (new.attrelid, new.attname) = ({new}, old.attname)
     WHERE adrelid = {table} AND col_description({table}, old.attnum) = col_description({new}, new.attnum)
+  UNION SELECT 10, format('ALTER %s %s SET (%s%I = %L)', kind, relation, prefix, option_name, option_value)
+    FROM parameters, pg_options_to_table(options)
+  UNION SELECT 10, format('ALTER TABLE %s ALTER %I SET (%I = %L)', {table}, attname, option_name, option_value)
+    FROM columns, pg_options_to_table(attoptions)
+  UNION SELECT 10, format('ALTER TABLE %s ALTER %I SET STATISTICS %s', {table}, attname, attstattarget)
+    FROM columns WHERE attstattarget >= 0
+  UNION SELECT 10, format('ALTER TABLE %s ALTER %I SET STORAGE %s', {table}, attname,
+    CASE attstorage WHEN 'p' THEN 'PLAIN' WHEN 'm' THEN 'MAIN' WHEN 'e' THEN 'EXTERNAL' ELSE 'EXTENDED' END)
+    FROM columns WHERE has_same_type AND attstorage <> new_storage
+  UNION SELECT 10, format('ALTER TABLE %s CLUSTER ON %I', {table}, relname) FROM indexes WHERE indisclustered
+  UNION SELECT 10, format('ALTER TABLE %s REPLICA IDENTITY USING INDEX %I', {table}, relname) FROM indexes
+    WHERE indisreplident
+  UNION SELECT 10, format('COMMENT ON INDEX %s IS %L', index, obj_description(index, 'pg_class')) FROM indexes
+  UNION SELECT 10, format('COMMENT ON CONSTRAINT %I ON %s IS %L', conname, {table},
+    obj_description(oid, 'pg_constraint')) FROM pg_constraint WHERE conrelid = {table}
+    AND contype IN ('c', 'f', 'p', 'u', 'x')
 )
 SELECT action FROM statements ORDER BY step, action
 """

@@ -56,6 +56,7 @@ class TableTarget:
         self._options = surroundings.options
         self._destinations = Destinations(database, self._options)
         self._old_key: list[Column] = []
+        self._has_new_table = False
         self._key_readers = lru_cache(LAYOUTS_MAX)(self._compile_key)
 
     def exists(self) -> bool:
@@ -91,6 +92,9 @@ class TableTarget:
         names = self._names()
         self._drop(names.new)
         self._drop(names.old)
+        self._has_new_table = bool(samples)
+        if not samples:
+            return
         name = ".".join(names.new)
         try:
             with closing(WaitingStore()) as store:
@@ -108,6 +112,11 @@ class TableTarget:
     def swap(self, ends: Mapping[TopicPartition, int]) -> None:
         del ends  # They are stored with the requests.
         old = self._old_table()
+        if not self._has_new_table:
+            with about_table(self._database, self._table):
+                if old is not None:
+                    self._database.execute(f"DELETE FROM {old.sql}")  # noqa: S608 - the name is quoted
+            return
         new = self._destinations.find(".".join(self._names().new))
         lost = [] if old is None or new is None else lost_defaults(old, new)
         try:

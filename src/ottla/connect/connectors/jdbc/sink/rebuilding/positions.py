@@ -1,0 +1,153 @@
+"""The positions of the sink's own copies in their topics, in a table of the target.
+
+They only show that a topic has been replaced, so they are stored after the rows, and not at every flush.
+"""
+# ruff: noqa: S608 - values are the driver's literals
+
+import time
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from typing import Final
+
+from ottla.connect.api import SinkContext, TopicPartition
+from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.connectors.changes.rebuilding.positions import Position, is_from_another_log
+from ottla.connect.connectors.changes.rebuilding.routes import Routes
+from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.jdbc.sink.errors import about_table
+from ottla.connect.connectors.jdbc.sink.evolution import is_own, key_columns
+from ottla.connect.connectors.jdbc.sink.rebuilding.requests import digest
+from ottla.connect.connectors.jdbc.sink.session import Session
+from ottla.runtime.logging import get_logger
+
+log = get_logger(__name__)
+
+TABLE: Final = "_ottla_positions"
+_COLUMNS: Final = (
+    "id CHAR(12) PRIMARY KEY, table_name TEXT, "
+    "topic VARCHAR(249), topic_id VARCHAR(40), partition_number INTEGER, next_offset BIGINT"
+)
+_STORE_SECONDS: Final = 10.0
+
+_Place = tuple[str, TopicPartition]
+"""A table, and a partition that fills it."""
+
+
+class Positions:
+    """Those of one task's partitions. Methods raise ``KafkaError`` and the driver's errors."""
+
+    def __init__(self, context: SinkContext, routes: Routes) -> None:
+        self._context = context
+        self._routes = routes
+        self._unchecked: set[str] = set()
+        """The topics whose copies are not known to be from their present log."""
+        self._replaced: dict[str, tuple[str, ...]] = {}
+        self._topic_ids: dict[str, str] = {}
+        self._stored: dict[_Place, int] = {}
+        self._next_store = 0.0
+        self._has_warned = False
+
+    def assigned(self, partitions: Collection[TopicPartition]) -> None:
+        """Take on partitions, also those whose topic was created again."""
+        for partition in partitions:
+            self._unchecked.add(partition.topic)
+            self._topic_ids.pop(partition.topic, None)
+        self._replaced = {}
+        self._stored = {place: end for place, end in self._stored.items() if place[1] not in partitions}
+
+    def needs_check(self, rebuilding: Collection[str]) -> bool:
+        return bool(self._unchecked) and not (self._replaced and self._replaced.keys() <= set(rebuilding))
+
+    def check(self, session: Session) -> dict[str, tuple[str, ...]]:
+        """Return the sink's own tables that were written from another log, each with those topics."""
+        by_table: dict[str, list[Position]] = {}
+        for table, position in self._load(session.database):
+            if position.topic in self._unchecked:
+                by_table.setdefault(table, []).append(position)
+        self._replaced = {}
+        for table, positions in by_table.items():
+            if not is_from_another_log(positions, self._context.input.extent):
+                continue
+            if _is_own(session, table):
+                self._replaced[table] = tuple(sorted({position.topic for position in positions}))
+            else:
+                remove_positions(session.database, table)
+        self._unchecked = {topic for topics in self._replaced.values() for topic in topics}
+        return self._replaced
+
+    def forget(self, tables: Collection[str]) -> None:
+        """Have the positions of tables stored again, because a rebuild removes them."""
+        self._stored = {place: end for place, end in self._stored.items() if place[0] not in tables}
+
+    def due(self, written: Mapping[TopicPartition, int], rebuilding: Collection[str]) -> dict[_Place, int]:
+        """Return the positions to store now. The first one of a table does not wait."""
+        is_time = time.monotonic() >= self._next_store
+        due = {}
+        for partition, end in written.items():
+            for table in () if partition.topic in self._unchecked else self._routes.known_tables_of(partition.topic):
+                stored = self._stored.get((table, partition))
+                if table not in rebuilding and (stored is None or (is_time and stored != end)):
+                    due[table, partition] = end
+        return due
+
+    def store(self, session: Session, ends: Mapping[_Place, int]) -> None:
+        """Store positions. A table that refuses them stops no copy."""
+        self._next_store = time.monotonic() + _STORE_SECONDS
+        for (table, partition), end in ends.items():
+            try:
+                with about_table(session.database, TABLE):
+                    if _is_own(session, table):
+                        self._store(session.database, table, partition, end)
+            except TableError as error:
+                if not self._has_warned:
+                    log.warning("the sink may not notice a restore of its topics", reason=str(error))
+                self._has_warned = True
+            self._stored[table, partition] = end
+
+    def _store(self, database: Database, table: str, partition: TopicPartition, end: int) -> None:
+        topic, number = partition
+        if topic not in self._topic_ids:
+            if (extent := self._context.input.extent(topic)) is None:
+                return
+            self._topic_ids[topic] = extent.topic_id
+        if not database.columns(TABLE):
+            _create(database)
+        identity = digest(table, topic, number)
+        values = ", ".join(map(database.literal, (identity, table, topic, self._topic_ids[topic], number, end)))
+        conflict = "DUPLICATE KEY UPDATE" if database.dialect == "mysql" else "CONFLICT (id) DO UPDATE SET"
+        database.execute(f"INSERT INTO {TABLE} VALUES ({values}) ON {conflict} next_offset = {end}")
+
+    def _load(self, database: Database) -> list[tuple[str, Position]]:
+        try:
+            with about_table(database, TABLE):
+                query = f"SELECT table_name, topic, topic_id, partition_number, next_offset FROM {TABLE}"
+                rows = database.execute(query) if database.columns(TABLE) else ()
+        except TableError:  # Another role owns the table, and ``store`` warns of that.
+            return []
+        return [(table, Position(*position)) for table, *position in rows]
+
+
+def remove_positions(database: Database, table: str) -> None:
+    """Remove those of a table that has been replaced. Raises the driver's errors of an outage."""
+    with suppress(TableError), about_table(database, TABLE):
+        if database.columns(TABLE):
+            # A collation may take two names for the same.
+            query = f"SELECT id, table_name FROM {TABLE} WHERE table_name = {database.literal(table)}"
+            for identity in [identity for identity, name in database.execute(query) if name == table]:
+                database.execute(f"DELETE FROM {TABLE} WHERE id = '{identity}'")
+
+
+def _create(database: Database) -> None:
+    charset = " CHARACTER SET utf8mb4" if database.dialect == "mysql" else ""
+    try:
+        database.execute(f"CREATE TABLE IF NOT EXISTS {TABLE} ({_COLUMNS}){charset}")
+    except Exception as error:
+        # Another task may have created it just now.
+        if database.fault(error) not in ("table", "row") or not database.columns(TABLE):
+            raise
+
+
+def _is_own(session: Session, name: str) -> bool:
+    """A copy without a key has its position in ``keyless_tables``."""
+    table = session.destinations.find(name)
+    return table is not None and bool(key_columns(table)) and is_own(table)
