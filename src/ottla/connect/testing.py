@@ -94,10 +94,13 @@ class MemoryTopics:
             ends={number: self._ends[topic][number] for number in numbers},
         )
 
-    def group_offsets(self, topics: Collection[str]) -> dict[str, dict[TopicPartition, int]]:
+    def group_offsets(
+        self, topics: Collection[str], groups: Collection[str] | None = None
+    ) -> dict[str, dict[TopicPartition, int]]:
         return {
             group: {place: offset for place, offset in offsets.items() if place.topic in topics}
             for group, offsets in self.groups.items()
+            if groups is None or group in groups
         }
 
     def keeps_all_keys(self, topic: str) -> bool:

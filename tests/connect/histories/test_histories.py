@@ -46,6 +46,24 @@ def test_a_rebuild_during_a_backfill_gives_a_column_only_its_new_type(servers: S
     assert_no_counterexample([run(generate("mysql-9", 3), servers, clock, ["mysql"])])
 
 
+@pytest.mark.timeout(600)
+@pytest.mark.parametrize(
+    ("release", "seed", "kinds", "needs_remedy"),
+    [
+        pytest.param("postgresql-15", 8, ["keyless_table"], False, id="new tables without a key in PostgreSQL"),
+        pytest.param("mariadb", 7, None, False, id="new tables without a key in MySQL"),
+        pytest.param("mariadb", 3, ["privilege", "add_default_column", "truncate"], False, id="hidden tables"),
+        pytest.param("postgresql-18", 18, None, True, id="a new key without the right to read"),
+    ],
+)
+def test_a_copy_needs_a_remedy_only_where_the_connector_cannot_help_itself(
+    servers: Servers, clock: SkippingClock, *, release: Release, seed: int, kinds: list[str] | None, needs_remedy: bool
+) -> None:
+    outcome = run(generate(release, seed, kinds), servers, clock, ["postgresql"])
+    assert_no_counterexample([outcome])
+    assert bool(outcome.remedies) == needs_remedy
+
+
 def assert_no_counterexample(outcomes: list[Outcome]) -> None:
     print(summary(outcomes))
     for outcome in outcomes:

@@ -200,7 +200,7 @@ def test_each_consumer_group_gets_the_rows_again_once_it_has_read_the_deletes_of
 
 
 class HiddenGroups(MemoryTopics):
-    def group_offsets(self, topics: Collection[str]) -> NoReturn:
+    def group_offsets(self, topics: Collection[str], groups: Collection[str] | None = None) -> NoReturn:
         raise KafkaError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"denied for {topics}")
 
 
@@ -585,23 +585,38 @@ def test_a_full_temporary_disk_holds_up_only_the_deletes(
     assert (copy_of(source.topics), status(source)) == (database.sql("SELECT * FROM t ORDER BY id"), "")
 
 
-def test_a_type_that_the_registry_refuses_is_named_and_no_change_is_lost(
-    database: CdcDatabase, registry_url: str
+@pytest.mark.parametrize("mode", ["backfill", "fail"])
+def test_a_type_that_a_chosen_compatibility_level_forbids_is_named_with_a_remedy(
+    database: CdcDatabase, registry_url: str, monkeypatch: pytest.MonkeyPatch, mode: str
 ) -> None:
+    def run(command: str) -> None:
+        subprocess.run([sys.executable, "-m", *command.split(), "--registry", registry_url], check=True, timeout=120)
+
+    monkeypatch.setattr("ottla.connect.connectors.debezium.repairs.refused_schemas.RETRY_SECONDS", 0.05)
+    run(f"ottla schema config {TOPIC}-value --set BACKWARD")
     database.sql(f"{TABLE}; CREATE TABLE u (id int PRIMARY KEY)")
-    source = start(database, {"value.converter": "AvroConverter", "value.converter.schema.registry.url": registry_url})
+    avro = {"value.converter": "AvroConverter", "value.converter.schema.registry.url": registry_url}
+    source = start(database, avro | {"incompatible.schema.handling.mode": mode})
     database.sql("ALTER TABLE t ALTER n TYPE text")
-    for number in (7, 8):
-        database.sql(f"INSERT INTO t VALUES ({number}, '01'); DELETE FROM t WHERE id = {number}")
-        database.sql(f"INSERT INTO u VALUES ({number})")
-    with pytest.raises(PermanentError) as raised:
-        database.drain(source)
-    assert str(raised.value).startswith(f"the column n of {TOPIC} has changed from INTEGER to STRING, ")
-    _, remedy, _ = str(raised.value).rsplit("`", 2)
-    subprocess.run([sys.executable, "-m", *remedy.split(), "--registry", registry_url], check=True, timeout=120)
-    source.restart()
-    streamed = [(operation, row["id"]) for operation, row in changes(database.drain(source)) if operation != "r"]
-    assert streamed == [(operation, number) for number in (7, 8) for operation in "cdc"]
+    database.sql("INSERT INTO t VALUES (7, '01'); DELETE FROM t WHERE id IN (1, 7); INSERT INTO u VALUES (8)")
+    if mode == "fail":
+        with pytest.raises(PermanentError) as raised:
+            database.drain(source)
+        message = str(raised.value)
+    else:
+        assert changes(database.drain(source)) == [("c", {"id": 8})]
+        source.restart()
+        assert changes(database.drain(source)) == []
+        message = status(source)
+    assert f"the column n of {TOPIC} has changed from INTEGER to STRING, " in message
+    run(message.rsplit("`", 2)[1])
+    if mode == "fail":
+        source.restart()
+        streamed = [(operation, row["id"]) for operation, row in changes(database.drain(source)) if operation != "r"]
+        assert streamed == [("c", 7), ("d", 1), ("d", 7), ("c", 8)]
+    else:
+        repaired = changes(read_until(source, lambda _: not source.waiting))
+        assert repaired == [("r", {"id": number, "n": "0"}) for number in range(2, 7)]
     assert status(source) == ""
 
 

@@ -1,8 +1,8 @@
 """Seeded histories of a database under change data capture, and the judge of their copies.
 
-A history is DML, DDL, administration and faults. After it, each target must equal the source, or the connector must
-have named the cause; and every statement of the application must have succeeded. Only the steps in
-`history.EXCUSES` are a reason to fail.
+A history is DML, DDL, administration and faults. After it, each target must equal the source, and every statement of
+the application must have succeeded. An operator may first do what the source's status advises, and nothing
+else, if `remedies.is_warranted` agrees that the connector could not help itself.
 
     python -m tests.harness.histories --help
 
@@ -14,6 +14,7 @@ have named the cause; and every statement of the application must have succeeded
 | `tasks`, `sinks`, `clock`, `topics` | tasks in this process, their clock, and their records in partitions |
 | `decoding`, `targets`, `comparison` | a topic read without Ottla's converters; the sinks' recipes; equal rows |
 | `constraints` | the foreign keys and case-insensitive keys of a JDBC target |
+| `remedies` | the remedies that a status advises |
 | `run`, `outcome`, `shrinking` | one history from start to verdict, and a shorter one with the same verdict |
 | `deployed` | one history through `ottla start` |
 """

@@ -39,7 +39,7 @@ def main() -> int:
         for history in histories:
             began = time.monotonic()
             outcome = judge(history)
-            verdict = outcome.counterexample or "; ".join(outcome.causes) or "equal"
+            verdict = outcome.counterexample or ": ".join([outcome.verdict, *outcome.remedies])
             print(f"{history.release} {history.seed} ({time.monotonic() - began:.1f} s): {verdict}", flush=True)
             if outcome.counterexample is not None and not options.brief:
                 shortest = shrink(outcome, judge, options.shrink)

@@ -37,6 +37,8 @@ def fold(records: Iterable[Record], registry_url: str | None, *, has_key: bool) 
                     name: earlier.get(name, value) if value == UNAVAILABLE else value
                     for name, value in event["after"].items()
                 }
+        elif not has_key and event.get("op") == "t":
+            keyless.clear()
         elif not has_key:
             # Records without a key are in any partition, so a row's removal may come before it.
             for row, change in ((event["before"], -1), (event["after"], 1)):
@@ -58,7 +60,8 @@ def decode(data: bytes | None, registry_url: str | None) -> Any:
     row_schema = _branch(schema["fields"][0]["type"])
     if "after" not in value:
         return _from_avro(value, schema)
-    return {part: value[part] and _from_avro(value[part], row_schema) for part in ("before", "after")}
+    rows = {part: value[part] and _from_avro(value[part], row_schema) for part in ("before", "after")}
+    return rows | {"op": value["op"]}
 
 
 def _from_json(value: Any, schema: dict[str, Any]) -> Any:

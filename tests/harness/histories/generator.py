@@ -6,7 +6,7 @@ from random import Random
 
 from msgspec.structs import replace
 
-from harness.histories.history import EXCUSES, History, Release, Setup, is_postgres
+from harness.histories.history import NEEDS_OWNER, History, Release, Setup, is_postgres
 from harness.histories.steps import column_ddl, dml, key_ddl, operations, table_ddl
 from harness.histories.steps.script import NotApplicableError, Script
 
@@ -47,8 +47,8 @@ KINDS: dict[str, Callable[[Script], None]] = {
     "open_transaction": operations.open_transaction,
 }
 """The kinds of steps besides DML, which every history has."""
-RARE = frozenset({*EXCUSES, "widen_key"})
-"""A history has at most one of these kinds. After each, a task or the registry may stop the rest from being judged."""
+RARE = frozenset({*NEEDS_OWNER, "promotion", "cascade", "widen_key"})
+"""A history has at most one of these kinds. Most of them end with a backfill, which would hide other faults."""
 BACKGROUND = ("open_transaction",)
 """These matter only while other steps happen, so a history gets them in addition."""
 BEFORE_THE_CONNECTOR = (
@@ -76,6 +76,8 @@ def generate(release: Release, seed: int, kinds: Collection[str] | None = None) 
     # Without envelopes, the topic of a table without a key does not say which row has changed.
     if setup.unwraps and "keyless_table" not in chosen and variations.random() < 0.5:
         setup = replace(setup, unwraps_at_source=True)
+    if kinds is None or {"retype", "keyless_table"} & {*kinds}:
+        setup = _vary(setup, Random(f"{release} {seed} owners"), chosen)
     script = Script(rng, release, setup)
     for _ in range(2):
         table_ddl.create_table(script)
@@ -134,6 +136,16 @@ def _choose_setup(rng: Random, release: Release, kinds: Collection[str]) -> Setu
         unwraps=rng.random() < 0.4,
         partitions=rng.randint(1, 4),
     )
+
+
+def _vary(setup: Setup, rng: Random, kinds: Collection[str]) -> Setup:
+    """Let a user choose a compatibility level, or the settings that `ottla connect copy` has for such histories."""
+    if setup.format == "avro" and rng.random() < 0.4:
+        return replace(setup, has_chosen_compatibility=True)
+    if "keyless_table" in kinds and rng.random() < 0.6:
+        settings = setup.settings | {"keyless.table.handling.mode": "copy", "snapshot.mode": "when_needed"}
+        return replace(setup, settings=settings, unwraps=False, partitions=1)
+    return setup
 
 
 def _add(script: Script, kind: str) -> None:

@@ -24,19 +24,8 @@ Action = Literal[
 ]
 Role = Literal["superuser", "owner", "reader"]
 
-EXCUSES = {
-    "publication": "publication",
-    "privilege": "permission denied|command denied|SELECT",
-    "row_security": "row.level security",
-    "promotion": "snapshot.mode=when_needed",
-    "cascade": "may have cascaded to it",
-}
-"""The kinds of steps that are not ordinary. After one, the source may fail or name a table in its status, with a
-message that matches the pattern."""
-KEYLESS_EXCUSES = {"keyless_table": "has no key|has lost its key|replica identity"}
-"""The topic of a table without a key cannot always converge."""
-TYPE_CHANGES = frozenset({"widen", "widen_key", "rewrite", "rename_column", "retype", "change_key"})
-"""After these a field may have another type, which a schema registry refuses until its user allows that."""
+NEEDS_OWNER = frozenset({"publication", "privilege", "row_security"})
+"""After these kinds of steps, only the database's owner may be able to help."""
 
 
 class Step(Struct, frozen=True):
@@ -69,6 +58,12 @@ class Setup(Struct, frozen=True, kw_only=True):
     unwraps_at_source: bool = False
     """Whether that transform is the source's, so that the topics have rows."""
     partitions: int
+    has_chosen_compatibility: bool = False
+    """Whether a user has set the compatibility level of the first tables' subjects."""
+
+    @property
+    def copies_keyless(self) -> bool:
+        return self.settings.get("keyless.table.handling.mode") == "copy"
 
 
 class History(Struct, frozen=True, kw_only=True):
@@ -83,7 +78,8 @@ class History(Struct, frozen=True, kw_only=True):
 
     @property
     def is_ordinary(self) -> bool:
-        return self.kinds.isdisjoint(EXCUSES)
+        """Whether nothing can keep the connector from streaming."""
+        return self.kinds.isdisjoint({*NEEDS_OWNER, "promotion"})
 
     def __str__(self) -> str:
         return "\n".join([f"-- {self.release}, seed {self.seed}: {self.setup}", *map(str, self.steps)])

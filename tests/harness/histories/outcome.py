@@ -20,21 +20,20 @@ class CounterexampleError(Exception):
 
 class Outcome(Struct, frozen=True):
     history: History
-    causes: tuple[str, ...] = ()
-    """The failures and the entries of the status that the history's steps excuse."""
+    remedies: tuple[str, ...] = ()
+    """What the status has advised, and the operator has done."""
     counterexample: CounterexampleError | None = None
+
+    @property
+    def verdict(self) -> str:
+        if self.counterexample is not None:
+            return f"COUNTEREXAMPLE: {self.counterexample.signature}"
+        return "equal after the advised remedy" if self.remedies else "equal"
 
 
 def summary(outcomes: Iterable[Outcome]) -> str:
-    """Return the number of histories that converged, that failed with each cause, and that are counterexamples."""
-    counts: Counter[str] = Counter()
-    for outcome in outcomes:
-        if outcome.counterexample is not None:
-            counts[f"COUNTEREXAMPLE: {outcome.counterexample.signature}"] += 1
-        elif outcome.causes:
-            counts.update(set(map(generalized, outcome.causes)))
-        else:
-            counts["every target equals the source"] += 1
+    """Return the number of histories with each verdict."""
+    counts = Counter(outcome.verdict for outcome in outcomes)
     return "\n".join(f"{count:5} {text}" for text, count in counts.most_common())
 
 

@@ -4,7 +4,7 @@ import itertools
 import json
 import re
 import time
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
 from random import Random
@@ -15,24 +15,30 @@ from harness.histories.capture import captured_tables, converters, second_source
 from harness.histories.clock import SkippingClock
 from harness.histories.comparison import difference
 from harness.histories.constraints import create_constrained_tables
-from harness.histories.databases import DRIVER_ERRORS, Database, SourceTable, new_database
+from harness.histories.databases import DRIVER_ERRORS, Database, Row, SourceTable, new_database
 from harness.histories.decoding import decode, fold
-from harness.histories.history import EXCUSES, KEYLESS_EXCUSES, TYPE_CHANGES, History, Step
+from harness.histories.history import History, Step
 from harness.histories.outcome import CounterexampleError, Outcome, generalized
+from harness.histories.remedies import Remedy, advised, is_warranted
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
 from harness.histories.steps.table_ddl import KEYLESS_PREFIX
 from harness.histories.targets import TargetName, empty_target, suitable
 from harness.histories.tasks import Source
 from harness.histories.topics import Topics
+from ottla.client import TopicPartition
 
 HANG_SECONDS = 60.0
 """Only ends a hang. Every verdict that a working connector can get follows from counting polls and markers."""
 INSPECTION_SECONDS = 61
 """Longer than any interval or backoff of the connectors."""
 QUIET_ROUNDS = 3
+RESTING = "is waiting for a backfill"
+"""The rest between two backfills grows with the time that the clock has skipped during the first."""
 ERRORS_MAX = 8
 """After so many failures in a row, restarts do not help."""
+REMEDY_ROUNDS_MAX = 5
+"""One remedy may reveal the next cause, but advice must not lead in circles."""
 _numbers = itertools.count(1)
 
 
@@ -49,15 +55,15 @@ def run(history: History, servers: Servers, clock: SkippingClock, targets: Colle
                 trial.perform(step)
             trial.judge(targets)
         except CounterexampleError as counterexample:
-            return Outcome(history, tuple(trial.causes), counterexample)
-        return Outcome(history, tuple(trial.causes))
+            return Outcome(history, tuple(trial.remedies), counterexample)
+        return Outcome(history, tuple(trial.remedies))
 
 
 class Trial:
     """One run of a history."""
 
     def __init__(self, history: History, database: Database, servers: Servers, clock: SkippingClock) -> None:
-        self.causes: list[str] = []
+        self.remedies: list[str] = []
         self._history = history
         self._database = database
         self._servers = servers
@@ -69,6 +75,8 @@ class Trial:
         self._second: Source | None = None
         self._application = ThreadPoolExecutor(1)
         self._markers = itertools.count(1)
+        self._emptied_at: dict[TopicPartition, int] = {}
+        """Where the topics ended when the operator emptied their copies."""
         database.prepare(history.setup)
 
     def close(self) -> None:
@@ -84,6 +92,8 @@ class Trial:
             case "sql in the second session":
                 self._execute(self._database.sql_in_second_session, *step.statements)
             case "start the connector":
+                if self._history.setup.has_chosen_compatibility:
+                    self._choose_compatibility()
                 self._source.is_started = True
             case "stop the connector":
                 self._source.stop()
@@ -96,7 +106,6 @@ class Trial:
                 self._clock.skip(step.count)
             case "kill the task":
                 self._source.kill()
-                self._allow_refused_schema()
             case "kill the database":
                 self._database.restart()
             case "start a second connector":
@@ -111,21 +120,92 @@ class Trial:
                 assert_never(step.action)
 
     def judge(self, targets: Collection[TargetName]) -> None:
-        """Raise `CounterexampleError`, or note the causes that the connectors have named."""
+        """Raise `CounterexampleError` unless all copies are equal, if need be after the advised remedies."""
         if self._database.has_open_transaction:
             self._execute(self._database.sql_in_second_session, "COMMIT")
         self._source.is_started = True
-        if not self._settle():
-            self._excuse("the source failed", self._source.status, EXCUSES)
-            return
-        if self._second is not None and self._second.has_failed:
-            self._excuse("the second source failed", self._second.status, EXCUSES)
-        with_topics = [topic.removeprefix(self._topic("")) for topic in self._table_topics()]
-        captured = captured_tables(self._history.setup, self._database, with_topics)
-        tables = [table for table in captured if self._is_in_its_topic(table)]
-        keyed = [table for table in tables if table.key]
+        self._converge()
+        second = self._second
+        if second is not None and second.has_failed:
+            self._follow_advice(second, CounterexampleError("the second source failed", second.status))
+            for _ in range(3):
+                second.poll()
+            if second.has_failed:
+                raise CounterexampleError("the second source failed after the remedy", second.status)
+        tables = self._captured_tables()
         for name in suitable(targets, self._history.setup):
-            self._judge_sink(name, keyed)
+            copies_keyless = self._history.setup.copies_keyless and name in ("postgresql", "mysql")
+            self._judge_sink(name, [table for table in tables if table.key or copies_keyless])
+
+    def _converge(self) -> None:
+        for rounds_left in reversed(range(REMEDY_ROUNDS_MAX + 1)):
+            if (problem := self._problem()) is None:
+                return
+            if not rounds_left:
+                raise CounterexampleError(f"{problem.signature}, in spite of remedies", f"{problem}; {self.remedies}")
+            self._follow_advice(self._source, problem)
+
+    def _problem(self) -> CounterexampleError | None:
+        """Let the source come to rest. Return why its topics cannot be trusted, or raise if its status conceals it."""
+        has_settled = self._settle()
+        status = self._source.status
+        if not has_settled:
+            return CounterexampleError(f"the source failed: {generalized(status)}", status)
+        for table in self._captured_tables():
+            if (found := difference(table, self._rows_in_topic(table))) is not None:
+                problem = CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
+                if not _names(status, table.name) and not re.search("does not publish|tables may be hidden", status):
+                    raise problem
+                return problem
+        # After a warning, a topic may be right in this order of its partitions and wrong in another.
+        if self._source.pending or "may differ" in status:
+            return CounterexampleError(f"the source reports: {generalized(status)}", status)
+        return None
+
+    def _follow_advice(self, source: Source, problem: CounterexampleError) -> None:
+        """Do what a source's status advises. Raise the problem if it has no remedy, or should need none."""
+        remedies = advised(source.status)
+        if not remedies or not all(is_warranted(remedy, self._history) for remedy in remedies):
+            raise problem
+        for remedy in remedies:
+            self.remedies.append(str(remedy))
+            self._follow(source, remedy)
+        if source.has_failed:
+            source.reconfigure({})
+
+    def _follow(self, source: Source, remedy: Remedy) -> None:
+        namespace, _, table = remedy.argument.partition(".")
+        match remedy.action:
+            case "run":
+                self._execute(self._database.sql, remedy.argument)
+            case "set":
+                name, _, value = remedy.argument.partition("=")
+                source.reconfigure({name: value})
+            case "allow any schema in":
+                self._set_compatibility(remedy.argument, "NONE")
+            case "set message.key.columns for":
+                keys = [source.config.get("message.key.columns"), f"{remedy.argument}:id"]
+                source.reconfigure({"message.key.columns": ";".join(filter(None, keys))})
+            case "empty the copies of":
+                self._emptied_at |= self._topics.ends([self._topic(table)])
+            case "send a signal for":
+                source.snapshot(namespace, table)
+            case _:
+                assert_never(remedy.action)
+
+    def _choose_compatibility(self) -> None:
+        for table in self._database.table_names():
+            for part in ("key", "value"):
+                self._set_compatibility(f"{self._topic(table)}-{part}", "BACKWARD")
+
+    def _set_compatibility(self, subject: str, level: str) -> None:
+        body = json.dumps({"compatibility": level}).encode()
+        url = f"{self._registry_url}/config/{subject}"
+        urlopen(Request(url, body, {"Content-Type": "application/json"}, method="PUT"), timeout=60).close()
+
+    def _captured_tables(self) -> list[SourceTable]:
+        with_topics = [topic.removeprefix(self._topic("")) for topic in self._table_topics()]
+        return list(captured_tables(self._history.setup, self._database, with_topics))
 
     def _new_source(self, config: dict[str, str], topics: Topics) -> Source:
         return Source(config | converters(self._registry_url) | {"poll.interval.ms": "5"}, topics)
@@ -153,22 +233,7 @@ class Trial:
     def _poll(self) -> int:
         if self._second is not None:
             self._second.poll()
-        count = self._source.poll()
-        self._allow_refused_schema()
-        return count
-
-    def _allow_refused_schema(self) -> None:
-        """If the registry has refused a schema, do as the error advises, so that the rest of the history is judged."""
-        if not self._source.has_failed or TYPE_CHANGES.isdisjoint(self._history.kinds):
-            return
-        status = self._source.status
-        subject = re.search(rf"{self._prefix}\.[\w.]+-(key|value)", status)
-        if subject is not None and "incompatible" in status:
-            self.causes.append(f"the source failed until the registry allowed a field's new type: {status}")
-            body = json.dumps({"compatibility": "NONE"}).encode()
-            url = f"{self._registry_url}/config/{subject[0]}"
-            urlopen(Request(url, body, {"Content-Type": "application/json"}, method="PUT"), timeout=60).close()
-            self._source.error = None
+        return self._source.poll()
 
     def _confirm(self) -> None:
         """Make the connector report its position to the server. A marker would keep the standby ahead of the slot."""
@@ -198,8 +263,8 @@ class Trial:
                 break  # PostgreSQL creates no slot until then.
             if poll_count % 20 == 0:
                 self._clock.skip(2)
-            if poll_count > 200 and _names(source.status, "marker") and not self._history.is_ordinary:
-                break
+            if poll_count > 200 and not self._history.is_ordinary and advised(source.status):
+                break  # The marker may need that remedy too.
             if time.monotonic() > deadline:
                 raise CounterexampleError("the source is stalled", f"status: {source.status!r}")
         return False
@@ -215,7 +280,7 @@ class Trial:
         deadline = time.monotonic() + HANG_SECONDS
         quiet_rounds = 0
         # A snapshot that is pending gets more time, before it counts as one that cannot proceed.
-        while quiet_rounds < (5 * QUIET_ROUNDS if source.pending else QUIET_ROUNDS):
+        while quiet_rounds < (5 * QUIET_ROUNDS if source.pending else QUIET_ROUNDS) or RESTING in source.status:
             if time.monotonic() > deadline:
                 raise CounterexampleError("the source never rests", f"{source.pending}; status: {source.status!r}")
             before = self._progress()
@@ -238,21 +303,13 @@ class Trial:
         topics = self._topics.names
         return {topic for topic in topics if topic.startswith(self._topic("")) and topic != self._topic("marker")}
 
-    def _is_in_its_topic(self, table: SourceTable) -> bool:
-        """Return True if a table equals its topic, and False if it does not for a reason that the status names."""
-        starts = dict.fromkeys(self._topics.ends([self._topic(table.name)]), 0)
+    def _rows_in_topic(self, table: SourceTable) -> list[Row]:
+        partitions = self._topics.ends([self._topic(table.name)])
+        starts = {partition: self._emptied_at.get(partition, 0) for partition in partitions}
         batches = self._topics.batches(Random(self._history.seed), starts, range(1, 2))
         records = [record for batch in batches for record in batch]
-        found = difference(table, fold(records, self._registry_url, has_key=bool(table.key)))
-        status = self._source.status
-        # After a warning, the topic may be right in this order of its partitions and wrong in another.
-        if found is None and f".{table.name} may differ" not in status:
-            return True
-        if found is not None and not _names(status, table.name):
-            raise CounterexampleError(f"the topic {found.kind}", f"{found.details}; status: {status!r}")
-        entries = "; ".join(entry for entry in status.split("; ") if _names(entry, table.name))
-        self._excuse("the source reports", entries, EXCUSES if table.key else EXCUSES | KEYLESS_EXCUSES)
-        return False
+        has_key = bool(table.key) or _names(self._source.config.get("message.key.columns", ""), table.name)
+        return fold(records, self._registry_url, has_key=has_key)
 
     def _judge_sink(self, name: TargetName, tables: Sequence[SourceTable]) -> None:
         place = f"the {name} sink"
@@ -267,7 +324,8 @@ class Trial:
             # The sink rebuilds only its own tables. And several tasks cannot resolve a cycle of foreign keys.
             is_prepared = self._history.kinds.isdisjoint(("change_key", "retype"))
             if target.database is not None and is_prepared:
-                create_constrained_tables(target.database, tables, Random(f"{self._history.seed} {name} tables"))
+                keyed = [table for table in tables if table.key]
+                create_constrained_tables(target.database, keyed, Random(f"{self._history.seed} {name} tables"))
             task_count = 1 if is_prepared else rng.randint(1, 3)
             config = {**target.config, "name": name, "topics.regex": ".*", **converters(self._registry_url)}
             problem = Sink(config, self._topics, subscribed, rng, task_count).consume(self._clock, batch_sizes, place)
@@ -277,14 +335,6 @@ class Trial:
             for table in tables:
                 if (found := difference(table, target.rows(table.name), is_typed=is_typed)) is not None:
                     raise CounterexampleError(f"the {name} target {found.kind}", found.details)
-
-    def _excuse(self, event: str, cause: str, excuses: Mapping[str, str]) -> None:
-        if not cause:
-            raise CounterexampleError(f"{event} without a cause", "its status is empty")
-        patterns = [pattern for kind, pattern in excuses.items() if kind in self._history.kinds]
-        if not any(re.search(pattern, cause, re.IGNORECASE) for pattern in patterns):
-            raise CounterexampleError(f"{event}, which no step excuses: {generalized(cause)}", cause)
-        self.causes.append(f"{event}: {cause}")
 
 
 def _names(status: str, table: str) -> bool:

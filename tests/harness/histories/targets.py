@@ -50,10 +50,10 @@ def empty_target(name: TargetName, history: History, servers: Servers) -> Iterat
     elif name == "elasticsearch":
         target = _elasticsearch(servers.search, unwraps=history.setup.unwraps)
     elif is_postgres(history.release) == (name == "postgresql"):
-        target = _jdbc(servers.database(history.release), unwraps=history.setup.unwraps)
+        target = _jdbc(servers.database(history.release), history.setup)
     else:
         release = "postgresql-15" if name == "postgresql" else "mariadb"
-        target = _jdbc(servers.database(release), unwraps=history.setup.unwraps)
+        target = _jdbc(servers.database(release), history.setup)
     with target as opened:
         yield _without_unwrap(opened) if history.setup.unwraps_at_source else opened
 
@@ -65,8 +65,8 @@ def _without_unwrap(target: Target) -> Target:
 
 
 @contextmanager
-def _jdbc(server: Server, *, unwraps: bool) -> Iterator[Target]:
-    if unwraps:
+def _jdbc(server: Server, setup: Setup) -> Iterator[Target]:
+    if setup.unwraps:
         recipe = {
             "connector.class": CONFLUENT_SINK,
             "pk.mode": "record_key",
@@ -83,6 +83,7 @@ def _jdbc(server: Server, *, unwraps: bool) -> Iterator[Target]:
             "schema.evolution": "basic",
             "quote.identifiers": "true",
             "collection.name.format": "${source.table}",
+            **({"keyless.table.handling.mode": "copy"} if setup.copies_keyless else {}),
         }
     with closing(new_database(server)) as database:
         shared = {"connection.url": database.jdbc_url, "insert.mode": "upsert", "delete.enabled": "true"}

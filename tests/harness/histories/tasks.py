@@ -32,7 +32,7 @@ class Source:
         self.is_started = False
         self.error: Exception | None = None
         """Why the last poll failed, if it did."""
-        self._config = config
+        self.config = config
         self._tester: SourceTester | None = None
         self._is_open = False
 
@@ -76,6 +76,21 @@ class Source:
                 self._opened().poll(commit=False)
         self.close()
 
+    def reconfigure(self, changes: Mapping[str, str]) -> None:
+        """Change settings, which restarts even a task that has failed."""
+        self.config = {**self.config, **changes}
+        self.close()
+        with self._supervised():
+            self._opened()
+
+    def snapshot(self, namespace: str, table: str) -> None:
+        """Request what an execute-snapshot signal does. The histories have no channel for signals."""
+        self.poll()
+        with self._supervised():
+            task: Any = self._opened().task
+            task.recapture(namespace, table, only_differences=False)
+        self.poll()
+
     def stop(self) -> None:
         self.is_started = False
         self.close()
@@ -87,9 +102,9 @@ class Source:
 
     def _opened(self) -> SourceTester:
         if self._tester is None:
-            self._tester = SourceTester(self._config, topics=self.topics)
+            self._tester = SourceTester(self.config, topics=self.topics)
         elif not self._is_open:
-            self._tester.restart()
+            self._tester.restart(dict(self.config.items() - self._tester.config.text.items()))
         self._is_open = True
         return self._tester
 

@@ -76,7 +76,6 @@ def create(worker: ConnectClient, request: CopyRequest) -> int:
     )
     tables, occupied, table_filter = _check(worker, source, sink)
     _check_patterns(request.patterns, tables)
-    source = configs.topic_naming(tables) | source
     sink = configs.table_naming(request.source, request.target, tables) | sink
     if request.source.address.dialect == "postgres" and not configs.names_schemas(sink):
         source = _only_schema(tables) | source

@@ -29,8 +29,10 @@ class Topics(Protocol):
         """Return None if the topic does not exist."""
         ...
 
-    def group_offsets(self, topics: Collection[str]) -> Mapping[str, Mapping[TopicPartition, int]]:
-        """Return the committed offsets of each consumer group in these topics.
+    def group_offsets(
+        self, topics: Collection[str], groups: Collection[str] | None = None
+    ) -> Mapping[str, Mapping[TopicPartition, int]]:
+        """Return the committed offsets in these topics of some consumer groups, or of all, which takes much longer.
 
         A partition that is assigned to a member and has no offset yet has 0. It raises if groups may be hidden.
         """
@@ -86,6 +88,7 @@ class SourceOutput(Protocol):
     has_transforms: bool
     skips_bad_records: bool
     """Whether ``errors.tolerance`` lets the worker drop a record that it cannot write."""
+    uses_registry: bool
 
     def flush(self) -> bool:
         """Return True if the records of all earlier polls are committed. Otherwise the next poll should be empty: they
@@ -98,6 +101,10 @@ class SourceOutput(Protocol):
 
     def destination(self, record: SourceRecord) -> str | None:
         """Return the topic that a record would be written to, or None if it would be dropped or skipped."""
+        ...
+
+    def refusal(self, record: SourceRecord) -> str | None:
+        """Return the cause and the remedy if the schema registry refuses the new schema of a change event's table."""
         ...
 
     def decode(self, stored: StoredRecord) -> SinkRecord:

@@ -7,6 +7,11 @@ from ottla.formats.types.model import DataType
 _SUFFIXES: Final = (".Envelope", ".Value", ".Key")
 
 
+def is_same_table(registered: DataType, refused: DataType) -> bool:
+    """Return True if both schemas are those of one captured table. Their name also has the connector's prefix."""
+    return (refused.name or "").endswith(_SUFFIXES) and registered.name == refused.name
+
+
 def describe_changed_columns(registered: DataType, refused: DataType) -> str | None:
     """Return a clause for an error, or None if the schemas are not a table's, or no column explains the refusal."""
     name = refused.name or ""

@@ -10,7 +10,8 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, Converter, DataType, PermanentError, Setting, Type
-from ottla.connect.converters.changed_columns import describe_changed_columns
+from ottla.connect.converters.changed_columns import describe_changed_columns, is_same_table
+from ottla.connect.converters.compatibility import has_default_level, unchecked
 from ottla.connect.converters.key_losses import KeyLoss
 from ottla.formats.avro_bytes import with_bytes_form
 from ottla.formats.contracts.enforcement import with_read_rules
@@ -23,6 +24,7 @@ from ottla.formats.registry_client import RegisteredSchema, RegistryClient, Regi
 from ottla.formats.serializer import SUBJECTS, Declared, SchemaSerializer, SerializerOptions, framed_writer
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.registered import schema_type, typed_reader
+from ottla.runtime.logging import get_logger
 from ottla.settings.errors import InvalidSettingsError
 
 _FULL_NAMES: Final = {"url": "schema.registry.url"}
@@ -34,10 +36,20 @@ LENGTH_PREFIXED_BYTES: Final = Setting(
     'Whether the schema `"bytes"` is read and written behind a length, as by Ottla 0.4.0 and earlier.',
     default=False,
 )
+_DENIED: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.UNPROCESSABLE_ENTITY)
+_log = get_logger(__name__)
 
 
 class IncompatibleSchemaError(PermanentError):
     """The registry has rejected a schema under the compatibility level of its subject."""
+
+    def __init__(self, problem: str, subject: str, *, follows_ddl: bool) -> None:
+        remedy = f"if its consumers allow the change, run `ottla schema config {subject} --set NONE`"
+        self.explanation = f"{problem}; {remedy}"
+        self.subject = subject
+        self.follows_ddl = follows_ddl
+        """Whether the subject's latest schema is an earlier one of the same captured table."""
+        super().__init__(f"{self.explanation}, and restart the task. It resumes after its last commit")
 
 
 class SchemaChoice(Struct, frozen=True, kw_only=True):
@@ -123,6 +135,26 @@ class RegistryConverter(Converter):
         return SchemaReaders(lambda name: self._schemas.load(name, subject), self._compile_reader, self.kind)
 
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
+        try:
+            return self._compatible_writer(topic, schema)
+        except IncompatibleSchemaError as refusal:
+            try:
+                if not (refusal.follows_ddl and has_default_level(self._registry, refusal.subject)):
+                    raise
+                with unchecked(self._registry, refusal.subject):
+                    writer = self._compatible_writer(topic, schema)
+            except RegistryClientError as error:
+                if error.status not in _DENIED:
+                    raise
+                raise refusal from refusal.__cause__
+            _log.warning(
+                "registered a table's new schema, which is not backward compatible",
+                subject=refusal.subject,
+                error=refusal.__cause__,
+            )
+            return writer
+
+    def _compatible_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         schema, convert = self.prepare(schema)
         choice, declared = self._choice, self.declare(schema, None)
         subject = SUBJECTS[choice.subject_name](topic, self._part, declared.record)
@@ -146,22 +178,23 @@ class RegistryConverter(Converter):
         except RegistryClientError as error:
             if error.status != HTTPStatus.CONFLICT:
                 raise
-            cause = self._changed_columns(subject, declared)
-            problem = str(error) if cause is None else f"{cause}, which the registry refuses: {error}"
-            remedy = (
-                f"if its consumers allow the change, set the compatibility level of {subject} to NONE with "
-                f"`ottla schema config {subject} --set NONE`, and restart the task. It resumes after its last commit"
-            )
-            raise IncompatibleSchemaError(f"{problem}; {remedy}") from error
+            raise self._refusal(subject, declared, error) from error
 
-    def _changed_columns(self, subject: str, refused: Declared) -> str | None:
+    def _refusal(self, subject: str, declared: Declared, error: RegistryClientError) -> IncompatibleSchemaError:
         """Both types are read from schemas of this kind, so that they differ only where the registry sees it."""
+        cause = None
+        follows_ddl = False
         try:
             latest = self._registry.latest(subject)
             registered = schema_type(latest.type, latest.text, latest.references)
-            return describe_changed_columns(registered, schema_type(self.kind, refused.text, {}))
+            refused = schema_type(self.kind, declared.text, {})
         except (RegistryClientError, ValueError):
-            return None  # The registry's own error remains.
+            pass  # The registry's own error remains.
+        else:
+            cause = describe_changed_columns(registered, refused)
+            follows_ddl = is_same_table(registered, refused)
+        problem = str(error) if cause is None else f"{cause}, which the registry refuses: {error}"
+        return IncompatibleSchemaError(problem, subject, follows_ddl=follows_ddl)
 
     def _registered(self, subject: str) -> RegisteredSchema | None:
         if self._choice.schema_id is not None:

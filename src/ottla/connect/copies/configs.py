@@ -38,6 +38,8 @@ _KEYLESS: Final = {"keyless.table.handling.mode": "copy"}
 _SOURCE: Final = {
     **_CONVERTERS,
     "added.column.handling.mode": "sample",
+    # After a failover or a lost slot, a copy follows its source, also where that has lost commits.
+    "snapshot.mode": "when_needed",
     # Compaction removes a tombstone in the end, which a sink would miss. The delete event itself stays.
     "tombstones.on.delete": "false",
     "producer.override.compression.type": "lz4",
@@ -45,6 +47,7 @@ _SOURCE: Final = {
     "producer.override.buffer.memory": str(RECORD_BYTES_MAX),
     "topic.creation.default.max.message.bytes": str(RECORD_BYTES_MAX),
     "topic.creation.default.partitions": "1",
+    "topic.naming.strategy": "EscapingTopicNamingStrategy",
 }
 _POSTGRES: Final = {
     "connector.class": "io.debezium.connector.postgresql.PostgresConnector",
@@ -155,12 +158,6 @@ def updated(planned: Config, stored: Config, *, replaces: bool) -> Config:
     if replaces:
         return planned | {name: stored[name] for name in NAMING_SETTINGS if name in stored}
     return planned | stored | {name: value for name, value in planned.items() if name.startswith(_FROM_ARGUMENTS)}
-
-
-def topic_naming(tables: Sequence[Table]) -> Config:
-    """Return the source's setting with which no two tables get the same topic."""
-    is_plain = all(re.fullmatch(r"[A-Za-z0-9_-]+", part) for table in tables for part in table)
-    return {"topic.naming.strategy": f"io.debezium.schema.Schema{'' if is_plain else 'Unicode'}TopicNamingStrategy"}
 
 
 def table_naming(source: DatabaseUrl, target: DatabaseUrl | IcebergUrl, tables: Sequence[Table]) -> Config:

@@ -33,6 +33,7 @@ class TaskOutput:
         self.topics = topics
         self.has_transforms = pipeline.has_transforms
         self.skips_bad_records = pipeline.skips_bad_records
+        self.uses_registry = pipeline.uses_registry
         self.written = 0
         """How many records the worker has taken for writing."""
         self.committed = 0
@@ -55,6 +56,9 @@ class TaskOutput:
 
     def destination(self, record: SourceRecord) -> str | None:
         return self._pipeline.destination(record)
+
+    def refusal(self, record: SourceRecord) -> str | None:
+        return self._pipeline.refusal(record)
 
     def decode(self, stored: StoredRecord) -> SinkRecord:
         return self._pipeline.decode(stored)
@@ -88,13 +92,16 @@ class KafkaTopics:
             ends={partition: end for partition, (_, end) in offsets.items()},
         )
 
-    def group_offsets(self, topics: Collection[str]) -> dict[str, dict[TopicPartition, int]]:
+    def group_offsets(
+        self, topics: Collection[str], groups: Collection[str] | None = None
+    ) -> dict[str, dict[TopicPartition, int]]:
         admin = self._started_admin()
-        # Without Describe on the cluster, the list of groups is silently incomplete. This request needs the same right.
-        admin.list_reassignments()
-        names = [group.group_id for group in admin.list_groups() if group.type != "share"]
+        if groups is None:
+            # Without Describe on the cluster, the list is silently incomplete. This request needs the same right.
+            admin.list_reassignments()
+            groups = [group.group_id for group in admin.list_groups() if group.type != "share"]
         found = {}
-        for name, group in admin.describe_groups(names).items():
+        for name, group in admin.describe_groups(list(groups)).items():
             if isinstance(group, KafkaError):
                 if group.code is ErrorCode.GROUP_ID_NOT_FOUND:
                     continue

@@ -16,6 +16,7 @@ from ottla.connect.api.connector_settings import check_topic_name
 from ottla.connect.api.records import Header, Record, SinkRecord, SourceRecord
 from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.converters.key_losses import LossyConverter, describe_loss
+from ottla.connect.converters.registry_converter import IncompatibleSchemaError
 from ottla.connect.tasks.error_policy import ErrorPolicy, Failure, Stage, record_bytes
 from ottla.formats.framing import HEADERS, Headers, Part, schema_header
 from ottla.formats.types.json_values import schemaless_json
@@ -86,6 +87,7 @@ class Pipeline:
         self._key, self._value, self._header = (config.converters[part].converter() for part in _STAGES)
         self._read_key = self._key.from_record if isinstance(self._key, _RecordConverter) else None
         self._read_value = self._value.from_record if isinstance(self._value, _RecordConverter) else None
+        self.uses_registry = self._read_key is not None or self._read_value is not None
         readers: dict[Part, object] = {"key": self._read_key, "value": self._read_value}
         self._schema_headers = {HEADERS[part] for part, read in readers.items() if read is not None}
         """The headers that do not pass the converters: they would name the schema of other bytes."""
@@ -156,6 +158,16 @@ class Pipeline:
             failed.raise_outage()
             return None
         return None if transformed is None else transformed.topic
+
+    def refusal(self, record: SourceRecord) -> str | None:
+        """Return why the registry refuses a table's new schema. Any other error is left to ``outgoing``."""
+        try:
+            if (transformed := self._transform(record)) is not None:
+                self._serialize(transformed)
+        except _StageError as failed:
+            if isinstance(error := failed.__cause__, IncompatibleSchemaError) and error.follows_ddl:
+                return error.explanation
+        return None
 
     def decode(self, record: "ConsumerRecord[bytes, bytes]") -> SinkRecord:
         """Apply only the converters, without the error policy. Raises ``ValueError`` for a bad record."""

@@ -28,8 +28,13 @@ def _adjust(name: str, invalid: re.Pattern[str], mode: str) -> str:
 def replaced(name: str, invalid: re.Pattern[str], *, escape: bool) -> str:
     """Return a name with `_` for each invalid character, or with ``escape`` its code such as `_u002d`."""
     if escape:
-        return invalid.sub(lambda match: _escaped(match[0]), name.replace("_", _escaped("_")))
+        return with_escapes(name.replace("_", _escaped("_")), invalid)
     return invalid.sub(lambda match: "_" * len(_code_units(match[0])), name)
+
+
+def with_escapes(name: str, invalid: re.Pattern[str]) -> str:
+    """Return a name with the code of each invalid character."""
+    return invalid.sub(lambda match: _escaped(match[0]), name)
 
 
 def _escaped(character: str) -> str:

@@ -1,15 +1,19 @@
 """The URLs of a copy, and the connectors that they become."""
 
 import random
+import re
 from pathlib import Path
 from urllib.parse import quote
 
 import pytest
 
 from ottla.connect.config.connector_config import ConnectorConfig
-from ottla.connect.connectors.debezium.filters import Patterns
+from ottla.connect.connectors.debezium.filters import Patterns, TableId
+from ottla.connect.connectors.debezium.names import Names
+from ottla.connect.connectors.debezium.settings import COMMON
 from ottla.connect.copies import configs
 from ottla.connect.copies.urls import parse_source, parse_target
+from ottla.settings.definition import Definition
 
 SOURCES = ["postgres://u:p@db/shop?sslmode=require", "jdbc:mysql://db:3307/shop?user=u&sslMode=VERIFY_CA"]
 TARGETS = [
@@ -29,14 +33,28 @@ def test_the_connectors_accept_every_setting(source_url: str, target_url: str) -
     target = parse_target(target_url, Path("/data"))
     tables = [("public", "orders")]
     for config in (
-        configs.source_config("c", source, target, ["orders"]) | configs.topic_naming(tables),
+        configs.source_config("c", source, target, ["orders"]),
         configs.sink_config("c", target) | configs.table_naming(source, target, tables),
     ):
         parsed = ConnectorConfig(config)
         assert [error for error in parsed.errors if "pip install" not in error.reason] == []
         assert parsed.warnings == []
-        # A registry could refuse a column's new type, which stops all tables.
+        # A registry could refuse a column's new type.
         assert {parsed.converters[part].class_name.rpartition(".")[2] for part in ("key", "value")} == {"JsonConverter"}
+
+
+def test_no_two_tables_can_get_the_same_topic() -> None:
+    config = configs.source_config("c", parse_source(SOURCES[0]), parse_target(TARGETS[2], Path("/data")), [])
+    naming = {name: config[name] for name in ("topic.prefix", "topic.naming.strategy")}
+    names = Names.parse(Definition(*COMMON).parse(naming), has_schemas=True)
+    generator = random.Random(1)
+    pieces = ["a", "_", ".", " ", "é", "_u00e9", "u00e9", "顧", "注", "😀", "顧" * 45]
+    parts = ["".join(generator.choices(pieces, k=generator.randint(1, 3))) for _ in range(2000)]
+    tables = {TableId(generator.choice(["a", "a.a", "é"]), part) for part in parts}
+    topics = set(map(names.topic, tables))
+    assert len(topics) == len(tables)
+    assert all(re.fullmatch(r"c\.[\w-]+\.[\w-]+", topic, re.ASCII) and len(topic) <= 249 for topic in topics)
+    assert names.topic(TableId("public", "order_items")) == "c.public.order_items"
 
 
 def test_no_part_of_a_password_is_shown_however_it_is_written() -> None:

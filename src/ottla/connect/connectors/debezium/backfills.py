@@ -39,7 +39,8 @@ from ottla.connect.connectors.debezium.incremental import (
     RowFilter,
     UnreadableTableError,
 )
-from ottla.connect.connectors.debezium.moved_keys import MovedKeysRepair
+from ottla.connect.connectors.debezium.repairs.moved_keys import MovedKeysRepair
+from ottla.connect.connectors.debezium.repairs.refused_schemas import RefusedSchemas
 from ottla.connect.connectors.debezium.retries import Retries
 from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Backfill, Baseline, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Row
@@ -92,6 +93,7 @@ class Backfills:
         self._next_turn = 0.0
         self._retries = Retries()
         self._moved_keys = MovedKeysRepair(output.topics, queue)
+        self._refused = RefusedSchemas(output, queue, events, self._probe)
         self._dropped: dict[TableId, bool] = {}
         """Whether the topic of each table that is gone has records. The oldest answer is first."""
         self._skipped_row: str | None = None
@@ -104,7 +106,11 @@ class Backfills:
 
     @property
     def has_work(self) -> bool:
-        return bool(self._queue.backfills or self._queue.moved_keys) or self._running is not None
+        queue = self._queue
+        return (
+            bool(queue.backfills or queue.moved_keys or (queue.stale and self._refused.tables))
+            or self._running is not None
+        )
 
     @property
     def is_busy(self) -> bool:
@@ -122,7 +128,7 @@ class Backfills:
                 lines.append(f"{table} is being backfilled: {backfill.reason}")
             elif backfill.baseline is not None:
                 lines.append(f"{table} is being backfilled: its topic has records from before this snapshot")
-        return lines
+        return lines + self._moved_keys.progress
 
     @property
     def problems(self) -> list[str]:
@@ -152,6 +158,7 @@ class Backfills:
     def step(self) -> Iterator[bool]:
         """Take the baselines that are due, and go on comparing. Do not stream or add records until it has ended."""
         self._moved_keys.step()
+        self._refused.step()
         if due := [table for table in self._queue.backfills if self._is_baseline_due(table)]:
             yield from self.flush()
             for table in due:
@@ -187,6 +194,7 @@ class Backfills:
         """Call it before the records of a poll are handed over."""
         self.ends_poll = False
         self.record_incidents()
+        self._refused.leave_out()
         for table, (schema, source) in self._events.snapshotted.items():
             backfill = self._queue.backfills.get(table)
             if backfill is not None and backfill.needs_baseline and self._has_begun_blocking(table, backfill):

@@ -23,6 +23,11 @@ SUBJECT: Final = "Incremental Snapshot"
 class UnreadableTableError(Exception):
     """A table cannot be read for now, because of privileges or locks for example. The others can."""
 
+    def __init__(self, reason: str, *, is_invalid_query: bool = False) -> None:
+        super().__init__(reason)
+        self.is_invalid_query = is_invalid_query
+        """Whether the SQL is at fault, so that waiting will not help."""
+
 
 class Chunk(Struct, frozen=True, kw_only=True):
     """Consecutive rows of a table, whose keys are unique."""
@@ -147,6 +152,12 @@ class IncrementalSnapshot:
         try:
             chunk = self._reader.read_chunk(request)
         except UnreadableTableError as error:
+            if error.is_invalid_query and self._queue.has_later_request(request.table):
+                # The later signal is probably its correction, and would otherwise wait for ever.
+                self._queue.finish_reading(request.table)
+                self._retries.record_success(request.table)
+                self._events.notify(SUBJECT, "ABORTED", scanned_collection=str(request.table), reason=str(error))
+                return
             self._last_read_failed = True
             self._retries.record_failure(request.table, f"the snapshot of {request.table} cannot proceed: {error}")
             return

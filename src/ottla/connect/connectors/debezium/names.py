@@ -4,6 +4,7 @@ import re
 from collections import defaultdict
 from collections.abc import Iterable, Iterator
 from typing import Final, Self
+from zlib import crc32
 
 from msgspec import Struct
 
@@ -11,9 +12,12 @@ from ottla.connect.api import Values
 from ottla.connect.connectors.debezium import settings
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.settings import Adjustment
-from ottla.formats.types.name_adjustment import adjusted_field_name, adjusted_schema_name, replaced
+from ottla.formats.types.name_adjustment import adjusted_field_name, adjusted_schema_name, replaced, with_escapes
 
 _NOT_IN_TOPIC: Final = re.compile(r"[^A-Za-z0-9._-]")
+_AMBIGUOUS_IN_TOPIC: Final = re.compile(r"[^A-Za-z0-9_-]|_(?=u[0-9a-f]{4})")
+"""Also the dot between the parts of a name, and what would look like an escape."""
+_TOPIC_LENGTH_MAX: Final = 249
 
 
 class Names(Struct, frozen=True, kw_only=True):
@@ -22,6 +26,8 @@ class Names(Struct, frozen=True, kw_only=True):
     prefix: str
     delimiter: str
     escapes_topics: bool
+    escapes_sparingly: bool
+    """Unlike Debezium's escapes, these leave `order_items` as it is."""
     omits_namespace: bool
     schema_mode: Adjustment
     field_mode: Adjustment
@@ -40,6 +46,7 @@ class Names(Struct, frozen=True, kw_only=True):
             prefix=prefix,
             delimiter=delimiter,
             escapes_topics="Unicode" in strategy,
+            escapes_sparingly=strategy == settings.ESCAPING_STRATEGY,
             omits_namespace=has_schemas and ".Default" in strategy,
             schema_mode=config[settings.SCHEMA_NAME_ADJUSTMENT_MODE] or ("avro" if is_old else "none"),
             field_mode=config[settings.FIELD_NAME_ADJUSTMENT_MODE]
@@ -50,6 +57,9 @@ class Names(Struct, frozen=True, kw_only=True):
         )
 
     def topic(self, table: TableId) -> str:
+        if self.escapes_sparingly:
+            parts = (with_escapes(part, _AMBIGUOUS_IN_TOPIC) for part in table)
+            return _shortened(self.delimiter.join((self.prefix, *parts)))
         return replaced(self.delimiter.join(self._parts(table)), _NOT_IN_TOPIC, escape=self.escapes_topics)
 
     def collisions(self, tables: Iterable[TableId]) -> Iterator[str]:
@@ -73,3 +83,10 @@ class Names(Struct, frozen=True, kw_only=True):
 
     def _parts(self, table: TableId) -> tuple[str, ...]:
         return (self.prefix, table.name) if self.omits_namespace else (self.prefix, *table)
+
+
+def _shortened(topic: str) -> str:
+    if len(topic) <= _TOPIC_LENGTH_MAX:
+        return topic
+    suffix = f"-{crc32(topic.encode()):08x}"
+    return topic[: _TOPIC_LENGTH_MAX - len(suffix)] + suffix

@@ -63,6 +63,7 @@ class CaptureOptions(Struct, frozen=True, kw_only=True):
     truncate_mode: TruncateMode
     copies_keyless: bool
     samples_added_columns: bool
+    skips_refused_events: bool
     emits_tombstones: bool
     skips_unchanged_rows: bool
     tracks_transactions: bool
@@ -105,6 +106,7 @@ def capture_options(config: Values) -> CaptureOptions:
         truncate_mode=_truncate_mode(config),
         copies_keyless=config[settings.KEYLESS_TABLE_HANDLING_MODE] == "copy",
         samples_added_columns=config[settings.ADDED_COLUMN_HANDLING_MODE] == "sample",
+        skips_refused_events=config[settings.INCOMPATIBLE_SCHEMA_HANDLING_MODE] == "backfill",
         emits_tombstones=config[settings.TOMBSTONES_ON_DELETE],
         skips_unchanged_rows=config[settings.SKIP_MESSAGES_WITHOUT_CHANGE],
         tracks_transactions=config[settings.PROVIDE_TRANSACTION_METADATA],

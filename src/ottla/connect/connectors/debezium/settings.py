@@ -24,8 +24,11 @@ _GivenSnapshotMode = SnapshotMode | Literal["configuration_based", "never", "sch
 BadRowMode = Literal["fail", "warn", "skip", "ignore"]
 Adjustment = Literal["none", "avro", "avro_unicode"]
 
-_STRATEGIES: Final = tuple(
-    f"io.debezium.schema.{name}TopicNamingStrategy" for name in ("Schema", "SchemaUnicode", "Default", "DefaultUnicode")
+ESCAPING_STRATEGY: Final = "EscapingTopicNamingStrategy"
+_DEBEZIUM_STRATEGIES: Final = ("Schema", "SchemaUnicode", "Default", "DefaultUnicode")
+_STRATEGIES: Final = (
+    *(f"io.debezium.schema.{name}TopicNamingStrategy" for name in _DEBEZIUM_STRATEGIES),
+    ESCAPING_STRATEGY,
 )
 _ADJUSTMENTS: Final = get_args(Adjustment)
 _BASED: Final = "snapshot.mode.configuration.based."
@@ -156,6 +159,12 @@ EVENTS: Final = group(
         "With `copy`, a sink can follow a table without a key: each snapshot of it begins with a truncate event, and "
         "in PostgreSQL it gets `REPLICA IDENTITY FULL`.",
         *("events", "copy"),
+    ),
+    INCOMPATIBLE_SCHEMA_HANDLING_MODE := choice(
+        "incompatible.schema.handling.mode",
+        "If the registry refuses a table's new schema: with `backfill` the other tables continue, and that one gets "
+        "its current rows once the schema is accepted. With `fail` the task stops, and no event is left out.",
+        *("backfill", "fail"),
     ),
     ADDED_COLUMN_HANDLING_MODE := choice(
         "added.column.handling.mode",

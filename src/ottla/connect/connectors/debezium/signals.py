@@ -105,9 +105,6 @@ class Signals:
             for condition in data.additional_conditions
             for table in _matching([condition.data_collection], tables)
         }
-        for table in filter(self._snapshot.is_failing, tables):
-            if (failing := self._queue.pending.get(table)) is not None and failing.condition:
-                self._queue.complete(table)  # Its SQL may be wrong, and would make the combined request fail too.
         if data.type.lower() == "blocking":
             for table in tables:
                 self._queue.put(Request(table, "blocking", query=filters.get(table)), is_signalled=True)

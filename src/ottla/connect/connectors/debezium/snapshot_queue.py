@@ -123,6 +123,8 @@ class SnapshotQueue:
         self._context = context
         self._server = server
         self._copies_keyless = copies_keyless
+        self._later: dict[TableId, list[Request]] = {}
+        """The requests for some of a table's rows that wait for the pending one, which is for other rows."""
         self._identities: dict[TableId, str] = {}
         self._read_ends: dict[TableId, str] = {}
         stored = {
@@ -151,11 +153,8 @@ class SnapshotQueue:
             self.save(table)
         elif request.is_whole_table:
             self.begin(table, Backfill(is_signalled=is_signalled), request.mode)
-        elif (combined := _combined(self.pending.get(table, request), request)).is_whole_table:
-            self.begin(table, Backfill(deletes=False), combined.mode)
         else:
-            self.pending[table] = replace(combined, is_queued=True)
-            self.save(table)
+            self._put_selection(replace(request, is_queued=True))
 
     def record_progress(self, request: Request, last_key: Sequence[str] | None, *, has_event_key: bool) -> None:
         """Record that a blocking snapshot has emitted some of its rows. It can only resume after a ``last_key``."""
@@ -195,8 +194,7 @@ class SnapshotQueue:
         if backfill.deletes and not backfill.follows_truncate_event:
             self.stale.pop(table, None)  # The backfill repairs each cause, or meets it again.
         self.backfills[table] = backfill
-        self.pending[table] = Request(table, mode, is_queued=True)
-        self.save(table)
+        self._read_all(table, mode)
 
     def start_over(self, table: TableId) -> None:
         """Repeat a comparison that was interrupted. At last, emit all rows instead: that can resume."""
@@ -211,12 +209,13 @@ class SnapshotQueue:
         backfill = self._with_pending_rows(table, backfill)
         del self.backfills[table]  # The others go first.
         self.backfills[table] = backfill
-        self.pending[table] = Request(table, "incremental", is_queued=True)
-        self.save(table)
+        self._read_all(table, "incremental")
 
     def finish_reading(self, table: TableId) -> None:
-        """Record that the last row of a table's request has been emitted."""
+        """Record that the last row of a table's request has been emitted, or that a signal's SQL is given up."""
         request = self.pending.pop(table, None)
+        if later := self._later.get(table):
+            self.pending[table] = later.pop(0)
         backfill = self.backfills.get(table)
         if backfill is not None and request is not None and request.is_whole_table:
             backfill.is_read = True
@@ -224,9 +223,22 @@ class SnapshotQueue:
                 del self.backfills[table]
         self.save(table)
 
+    def has_later_request(self, table: TableId) -> bool:
+        return bool(self._later.get(table))
+
+    def cancel(self, table: TableId) -> None:
+        """End the work on a table that will be backfilled later. The query of a blocking snapshot runs on."""
+        request = self.pending.get(table)
+        if self.backfills.pop(table, None) is not None or request is not None:
+            if request is None or request.mode == "incremental":
+                self.complete(table)
+            else:
+                self.save(table)
+
     def complete(self, table: TableId) -> None:
         """Record that a table needs no snapshot, or that the rest of its snapshot will not be read."""
         self.pending.pop(table, None)
+        self._later.pop(table, None)
         backfill = self.backfills.get(table)
         if backfill is not None and not backfill.is_read:
             del self.backfills[table]
@@ -331,6 +343,7 @@ class SnapshotQueue:
         """Record that tables are not captured any more."""
         for table in list(tables):
             self.pending.pop(table, None)
+            self._later.pop(table, None)
             self.known.discard(table)
             self.backfills.pop(table, None)
             self.stale.pop(table, None)
@@ -352,6 +365,7 @@ class SnapshotQueue:
             offset["end_key"] = _json(request.end_key)
             offset["sample"] = _json(request.is_sample)
             offset["keyless_rows"] = _json(request.has_keyless_rows)
+            offset["later_requests"] = _json(self._later.get(table))
         offset["identity"] = self._identities.get(table)
         offset["key_schemas"] = self.key_schemas.get(table)
         offset["read_end"] = self._read_ends.get(table)
@@ -384,10 +398,32 @@ class SnapshotQueue:
                 is_sample="sample" in offset,
                 is_queued=True,
             )
+            self._later[table] = msgspec.json.decode(offset.get("later_requests", "[]"), type=list[Request])
         if "backfill" in offset:
             backfill = msgspec.json.decode(offset["backfill"], type=Backfill)
             if backfill.is_read or table in self.pending:  # Else the offset was set to completed by hand.
                 self.backfills[table] = backfill
+
+    def _put_selection(self, request: Request) -> None:
+        """A request that has begun may have passed the rows of this one, so it cannot stand in for it."""
+        table = request.table
+        earlier = self.pending.get(table)
+        if (
+            earlier is None
+            or earlier.is_sample
+            or (earlier.condition, earlier.query) == (request.condition, request.query)
+        ):
+            self.pending[table] = request
+        elif earlier.is_whole_table:
+            self.begin(table, Backfill(deletes=False), earlier.mode)
+        elif request not in self._later.setdefault(table, []):
+            self._later[table].append(request)
+        self.save(table)
+
+    def _read_all(self, table: TableId, mode: Mode) -> None:
+        self.pending[table] = Request(table, mode, is_queued=True)
+        self._later.pop(table, None)
+        self.save(table)
 
     def _with_pending_rows(self, table: TableId, backfill: Backfill) -> Backfill:
         """Return a backfill that also emits the rows of the request that it replaces, unless that is a backfill's."""
@@ -402,15 +438,6 @@ class SnapshotQueue:
 
     def _partition(self, table: TableId) -> SourcePartition:
         return {"server": self._server, "namespace": table.namespace, "table": table.name}
-
-
-def _combined(earlier: Request, later: Request) -> Request:
-    """Return a request that starts over and has the rows of both. The earlier one may have passed the later one's."""
-    if earlier.is_sample or (earlier.condition, earlier.query) == (later.condition, later.query):
-        return later
-    if earlier.condition and later.condition:
-        return replace(later, condition=f"({earlier.condition}\n) OR ({later.condition}\n)")  # Ends SQL comments.
-    return Request(earlier.table, earlier.mode)
 
 
 def _merged(earlier: Backfill, later: Backfill) -> Backfill:

@@ -39,6 +39,8 @@ from ottla.connect.connectors.mysql.snapshot_start import begin_first_snapshot, 
 
 SUBJECT: Final = "Initial Snapshot"
 _START_ATTEMPTS: Final = 5
+_LOCKED_OR_DENIED: Final = frozenset({1044, 1142, 1143, 1205, 1213, 1317, 1412, 3572})
+"""The errors of a valid query: a missing privilege, a lock, KILL QUERY, or concurrent DDL."""
 _CHUNK_ROWS_MIN: Final = 1024
 _PROBED_TABLES_PER_CHUNK: Final = 50
 _LOCK_WAIT_TIMEOUT: Final = 1205
@@ -142,7 +144,8 @@ class Snapshots:
         except (RefusedError, ValueError) as error:
             if isinstance(error, RefusedError) and error.code in NO_SUCH_TABLE and self._is_gone(request.table):
                 return None
-            raise UnreadableTableError(str(error)) from error
+            is_invalid = isinstance(error, RefusedError) and error.code not in _LOCKED_OR_DENIED
+            raise UnreadableTableError(str(error), is_invalid_query=is_invalid) from error
         finally:
             self._connection.query("COMMIT")
             self._connection.query("SET lock_wait_timeout = DEFAULT, innodb_lock_wait_timeout = DEFAULT")

@@ -256,7 +256,8 @@ class Stream:
         """Leave out rows that cannot be read, if that is allowed or a backfill was about to replace them anyway."""
         capture = self._capture
         mode = self._options.on_unknown_columns
-        if mode == "fail" and table not in capture.queue.pending:
+        may_backfill = self._options.snapshot_mode == "when_needed" and capture.queue.refusal(table) is None
+        if mode == "fail" and not may_backfill and table not in capture.queue.pending:
             raise PermanentError(
                 f"{problem}. Reset the offsets for a new snapshot, or set inconsistent.schema.handling.mode=warn to "
                 "skip these rows and backfill the table"

@@ -153,7 +153,7 @@ class Snapshots:
                 if not (request.query or request.condition):
                     raise
                 # A signal's query would fail after every restart, and no signal is read until it has succeeded.
-                self._queue.complete(request.table)
+                self._queue.finish_reading(request.table)
                 database.events.notify(SUBJECT, "ABORTED", scanned_collection=str(request.table), reason=str(error))
                 return
             self._connection.query(_UNLOCK)
@@ -175,7 +175,8 @@ class Snapshots:
                 elif database.sees_streamed_changes():
                     return self._read_chunk(table, request)
         except (*TABLE_ERRORS, psycopg.errors.LockNotAvailable) as error:
-            raise UnreadableTableError(self._explain(error, request.table)) from error
+            is_invalid = isinstance(error, TABLE_ERRORS) and not isinstance(error, psycopg.errors.InsufficientPrivilege)
+            raise UnreadableTableError(self._explain(error, request.table), is_invalid_query=is_invalid) from error
         except _RewrittenError:
             pass
         return None

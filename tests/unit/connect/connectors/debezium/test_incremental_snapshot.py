@@ -13,6 +13,7 @@ from ottla.connect.connectors.debezium.incremental import Chunk, IncrementalSnap
 from ottla.connect.connectors.debezium.names import Names
 from ottla.connect.connectors.debezium.options import capture_options
 from ottla.connect.connectors.debezium.settings import COMMON
+from ottla.connect.connectors.debezium.signals import Signals
 from ottla.connect.connectors.debezium.snapshot_queue import Request, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Column, TableSchema, TableSchemas
 from ottla.connect.connectors.debezium.value_types import ValueType
@@ -108,3 +109,22 @@ def test_tables_that_keep_failing_do_not_hold_back_later_ones(window: Window, mo
         window.snapshot.step()
     assert [call.args[0].table.name for call in read_chunk.call_args_list] == list("abcabc")
     assert len(window.snapshot.problems) == 3
+
+
+@pytest.mark.parametrize(("is_invalid_query", "expected"), [(False, ["a", "b"]), (True, ["b"])])
+def test_a_later_signal_replaces_only_a_condition_that_is_invalid(
+    window: Window, monkeypatch: pytest.MonkeyPatch, is_invalid_query: bool, expected: list[str]
+) -> None:
+    window.close()
+    clock = Mock(**{"monotonic.side_effect": count(step=60)})
+    monkeypatch.setattr("ottla.connect.connectors.debezium.retries.time", clock)
+    signals = Signals(window.queue, window.snapshot, window.events, lambda: [TABLE])
+    failure = UnreadableTableError("it fails", is_invalid_query=is_invalid_query)
+    chunk = window.read_chunk(Request(TABLE, "incremental"))
+    read_chunk = Mock(side_effect=[failure, failure, chunk, chunk])
+    monkeypatch.setattr(window, "read_chunk", read_chunk)
+    for condition in "ab":
+        signals.handle("execute-snapshot", f'{{"data-collections": [".*"], "additional-condition": "{condition}"}}')
+        window.snapshot.step()
+    window.close()
+    assert [call.args[0].condition for call in read_chunk.call_args_list[2:]] == expected

@@ -1,12 +1,16 @@
-"""Which consumer groups need a table's rows again. Covers: connect/connectors/debezium/moved_keys."""
+"""Which consumer groups need a table's rows again. Covers: connect/connectors/debezium/repairs/moved_keys."""
 
+from itertools import count
 from unittest.mock import Mock
+
+import pytest
 
 from harness.tables import each_row
 from ottla.client import ErrorCode, KafkaError, TopicPartition
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.moved_keys import MovedKeysRepair, after_commits
+from ottla.connect.connectors.debezium.repairs.moved_keys import MovedKeysRepair, after_commits
 from ottla.connect.connectors.debezium.snapshot_queue import Backfill, MovedKeys, SnapshotQueue
+from ottla.connect.testing import MemoryTopics
 
 TABLE = TableId("public", "t")
 ENDS = {0: 5, 1: 3}
@@ -53,3 +57,28 @@ def test_only_a_refusal_leaves_moved_keys_to_the_operator(answer: object, *, is_
     repair.step()
     outcomes = {"wait": queue.moved_keys, "status": queue.stale, "backfill": queue.pending and not is_busy}
     assert [name for name, has_happened in outcomes.items() if has_happened] == [expected]
+
+
+@pytest.mark.parametrize("remedy", ["start its consumers", "delete the group"])
+def test_the_status_names_a_group_that_is_behind_and_only_that_one_is_asked_again(
+    monkeypatch: pytest.MonkeyPatch, remedy: str
+) -> None:
+    clock = Mock(**{"monotonic.side_effect": count(step=60)})
+    monkeypatch.setattr("ottla.connect.connectors.debezium.repairs.moved_keys.time", clock)
+    queue = SnapshotQueue(Mock(**{"offsets.return_value": []}), "shop")
+    memory = MemoryTopics()
+    memory.groups.update({"slow": BEHIND, "unrelated": {TopicPartition("other", 0): 1}})
+    topics = Mock(wraps=memory)
+    repair = MovedKeysRepair(topics, queue)
+    repair.watch(TABLE, MovedKeys("t", ENDS))
+    for _ in range(3):
+        repair.step()
+    assert [call.args[1:] for call in topics.group_offsets.call_args_list] == [(), ({"slow"},), ({"slow"},)]
+    [line] = repair.progress
+    assert "public.t" in line
+    assert "the group slow" in line
+    assert remedy in line
+    memory.groups["slow"] = PASSED if remedy == "start its consumers" else {}
+    repair.step()
+    assert repair.progress == []
+    assert bool(queue.pending) == (remedy == "start its consumers")

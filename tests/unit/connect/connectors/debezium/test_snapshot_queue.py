@@ -88,22 +88,33 @@ def test_a_backfill_that_starts_over_emits_the_rows_of_a_signal_that_has_waited_
     assert (backfill.only_differences, backfill.needs_rows, backfill.deletes) == (False, True, True)
 
 
+OTHER = replace(SOME, condition="id = 2")
+QUERY = Request(TABLE, "blocking", query="SELECT 1")
+ALL = Request(TABLE, "incremental")
+
+
 @each_row(
-    ("first", "second", "expected"),
+    ("signals", "expected"),
     [
-        (SOME, SOME, "id = 1"),
-        (SOME, replace(SOME, condition="id = 2 -- two"), "(id = 1\n) OR (id = 2 -- two\n)"),
-        (SOME, Request(TABLE, "blocking", query="SELECT 1"), None),
-        (Request(TABLE, "blocking", query="SELECT 1"), SOME, None),
-        (Request(TABLE, "incremental"), SOME, None),
+        ([SOME, SOME], [SOME]),
+        ([SOME, OTHER, OTHER], [SOME, OTHER]),
+        ([SOME, QUERY, OTHER], [SOME, QUERY, OTHER]),
+        ([QUERY, replace(QUERY, query="SELECT 2")], [QUERY, replace(QUERY, query="SELECT 2")]),
+        ([ALL, SOME], [ALL]),
+        ([SOME, OTHER, ALL], [ALL]),
     ],
 )
-def test_a_signal_keeps_the_rows_that_an_earlier_one_has_selected(
-    first: Request, second: Request, expected: str | None
-) -> None:
-    queue, _ = restored()
-    queue.put(first)
-    queue.put(replace(queue.pending[TABLE], last_key=["3"]))
-    queue.put(second)
-    request = queue.pending[TABLE]
-    assert (request.condition, request.query, request.last_key) == (expected, None, None)
+def test_signals_read_the_rows_that_they_select_and_no_others(signals: list[Request], expected: list[Request]) -> None:
+    queue, context = restored()
+    for request in signals:
+        queue.put(request)
+    served = []
+    while TABLE in (queue := restored_into(context)).pending:
+        served.append(replace(queue.pending[TABLE], is_queued=False))
+        queue.finish_reading(TABLE)
+    assert served == expected
+
+
+def restored_into(context: Mock) -> SnapshotQueue:
+    context.offsets.return_value = [(PARTITION, context.advance.call_args.args[1])]
+    return SnapshotQueue(context, "shop")

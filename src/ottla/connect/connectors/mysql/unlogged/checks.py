@@ -74,9 +74,12 @@ def hidden_tables(capture: Capture) -> Iterator[Finding]:
     for table in filter(capture.is_captured, tables):
         if _is_denied(capture, table):
             yield missing_select(capture, table)
+    databases = _plain_names(capture.included_databases)
     if capture.included_tables:
-        return
-    for database in _plain_names(capture.included_databases):
+        # An account may have grants for just the tables that patterns match, but then it sees some.
+        visible = {table.namespace for table in (*tables, *capture.server.tables())}
+        databases = [database for database in databases if database not in visible]
+    for database in databases:
         # Only an account that may read the whole database is told that a table does not exist.
         if _is_denied(capture, TableId(database, _ABSENT_TABLE)):
             yield Finding(

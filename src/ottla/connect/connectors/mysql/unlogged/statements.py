@@ -119,6 +119,8 @@ class Statement:
             self._restart_if_reordered(table, definition)
             if before is not None:
                 self._sample_added_columns(table, before, definition)
+        elif change.kind == "CREATE" and definition is not None and not is_unchanged:
+            self._begin_keyless_copy(table, definition)
         return definition
 
     def _backfill_reason(self, change: TableChange, outcome: Outcome) -> str | None:
@@ -144,6 +146,13 @@ class Statement:
         added = {column.name for column in after.columns} - {column.name for column in before.columns}
         if added and after.key and capture.events.options.samples_added_columns and capture.is_captured(table):
             capture.queue.sample(table)
+
+    def _begin_keyless_copy(self, table: TableId, definition: TableDefinition) -> None:
+        """A sink copies a table without a key only from a truncate event on, and a new table gets no snapshot."""
+        capture = self._capture
+        if capture.queue.truncates_copies(table) and capture.is_captured(table):
+            source = self._source | {"db": table.namespace, "table": table.name}
+            capture.events.truncate_keyless(capture.stream_schema(table, definition), source)
 
     def _record_redefined(self, tables: Iterable[TableId]) -> None:
         self.redefined.update(tables)

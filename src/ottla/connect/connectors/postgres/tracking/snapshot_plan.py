@@ -217,6 +217,8 @@ class SnapshotPlan:
             self.topics.has_news = True
             return
         reason = stored.suspicion if found is None else found.reason
+        if not reason and stored.is_new and not inspected.fingerprint.key and self._queue.truncates_copies(table):
+            reason = "it is new and has no key, so its copies begin with a snapshot"
         if reason and stored.is_new:
             self._read_new(table, inspected, reason)
         elif reason:

@@ -32,9 +32,22 @@ class MovedKeysRepair:
         self._queue = queue
         self._backoff = Backoff(1, _INTERVAL_SECONDS_MAX)
         self._next_check = 0.0
+        self._lagging: dict[TableId, list[str]] = {}
+        """The groups that were behind at the last check."""
+
+    @property
+    def progress(self) -> list[str]:
+        """Which tables wait for which groups."""
+        return [
+            f"the keys of {table} have moved, so its rows are emitted again when the group {groups[0]} has caught up: "
+            "start its consumers, or delete the group"
+            for table, groups in self._lagging.items()
+            if groups and table in self._queue.moved_keys
+        ]
 
     def watch(self, table: TableId, moved: MovedKeys) -> None:
         self._update(table, moved)
+        self._lagging.pop(table, None)
         self._backoff.reset()
         self._next_check = 0.0
 
@@ -49,6 +62,8 @@ class MovedKeysRepair:
             return
         self._next_check = time.monotonic() + self._backoff.next_seconds()
         try:
+            if self._is_unchanged(due):
+                return
             groups = self._topics.group_offsets({moved.topic for moved in due.values()})
         except KafkaError as error:
             _log.warning("the consumer groups cannot be described", reason=str(error))
@@ -57,12 +72,21 @@ class MovedKeysRepair:
                     self._leave_to_operator(table, error)
             return
         for table, moved in due.items():
+            self._lagging[table] = lagging_groups(moved, groups)
             caught_up, remaining = after_commits(moved, groups)
             if caught_up:
                 reason = f"its keys have moved while the group {caught_up[0]} may have been behind"
                 queue.begin(table, Backfill(reason=reason, deletes=False))
             if remaining != moved:
                 self._update(table, remaining)
+
+    def _is_unchanged(self, due: Mapping[TableId, MovedKeys]) -> bool:
+        """Return True if the same groups are still behind. That spares a request for each group of the cluster."""
+        if not all(self._lagging.get(table) for table in due):
+            return False
+        names = {name for table in due for name in self._lagging[table]}
+        groups = self._topics.group_offsets({moved.topic for moved in due.values()}, names)
+        return all(lagging_groups(moved, groups) == self._lagging[table] for table, moved in due.items())
 
     def _leave_to_operator(self, table: TableId, error: KafkaError) -> None:
         self._update(table, None)
@@ -83,16 +107,27 @@ class MovedKeysRepair:
 
 def after_commits(moved: MovedKeys, groups: GroupOffsets) -> tuple[list[str], MovedKeys | None]:
     """Return the groups that need the rows now, and what is left to wait for: a group that is behind, or the first."""
-    ends = {TopicPartition(moved.topic, partition): end for partition, end in moved.ends.items()}
-    waiting = {
-        group: offsets
-        for group, offsets in groups.items()
-        if group not in moved.repaired_groups and any(place.topic == moved.topic for place in offsets)
-    }
-    caught_up = sorted(
-        group for group, offsets in waiting.items() if all(offsets.get(place, 0) >= end for place, end in ends.items())
-    )
+    lagging = lagging_groups(moved, groups)
+    caught_up = [group for group in _unrepaired(moved, groups) if group not in lagging]
     repaired = (*moved.repaired_groups, *caught_up)
-    if repaired and len(caught_up) == len(waiting):
+    if repaired and not lagging:
         return caught_up, None
     return caught_up, replace(moved, repaired_groups=repaired)
+
+
+def lagging_groups(moved: MovedKeys, groups: GroupOffsets) -> list[str]:
+    """Return the groups that read the topic, and have not passed the old records."""
+    ends = {TopicPartition(moved.topic, partition): end for partition, end in moved.ends.items()}
+    return [
+        group
+        for group in _unrepaired(moved, groups)
+        if any(groups[group].get(place, 0) < end for place, end in ends.items())
+    ]
+
+
+def _unrepaired(moved: MovedKeys, groups: GroupOffsets) -> list[str]:
+    return sorted(
+        group
+        for group, offsets in groups.items()
+        if group not in moved.repaired_groups and any(place.topic == moved.topic for place in offsets)
+    )
