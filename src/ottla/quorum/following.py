@@ -1,7 +1,7 @@
 """The part of the Raft machine that follows a leader: fetch the log or a snapshot, truncate what the leader does not
 have, and tell the leader about this node.
 
-A node that is no voter follows, too. If it knows no leader, it asks the voters, or its first contacts, one by one.
+A node that is no voter follows, too. If it knows no leader, it asks its first contacts and the voters, one by one.
 """
 
 from typing import TYPE_CHECKING
@@ -150,7 +150,8 @@ def target(raft: "Raft") -> int | None:
             return follower.leader_id
         case Unattached() | Resigned() if not raft.is_voter:
             own = raft.settings.node_id
-            known = raft.settings.contacts or tuple(voter for voter in raft.voters.ids if voter != own)
+            # All the configured contacts may have been replaced since they were configured.
+            known = (*raft.settings.contacts, *(voter for voter in raft.voters.ids if voter != own))
             return known[raft.rng.randrange(len(known))] if known else None
         case _:
             return None
@@ -167,7 +168,7 @@ def _report(raft: "Raft", follower: Follower) -> VoterRequest | None:
         else:
             is_known = raft.voters.get(own.node_id) == own
         return None if is_known else SendUpdateVoter(to=leader_id, epoch=raft.epoch, voter=own)
-    if not raft.settings.auto_join or raft.history.kraft_version == 0:
+    if not (raft.settings.auto_join and raft.may_join) or raft.history.kraft_version == 0:
         return None
     former = raft.voters.get(own.node_id)
     if former is not None:

@@ -135,6 +135,8 @@ class Raft:
         self.rng = rng
         self.fetch_retry_at = 0
         self.fetch_in_flight_until: int | None = None
+        self.may_join = True
+        """The shell clears this while ``auto_join`` must not act: only the metadata shows a decommissioning."""
         self.suspicion: leader_crash.LeaderSuspicion | None = None
         self.out = PendingEffects()
 
@@ -298,6 +300,10 @@ class Raft:
         change = LeaderChange(leader_id=me, voters=voters, granting_voters=tuple(sorted(granted)), quorum=quorum)
         self.append(1 + quorum.count, change, epoch=self.epoch, quorum=quorum)
         self._send_begin_epoch(lambda voter: voter != me)
+        # A removed voter of Apache Kafka asks only its controller.quorum.bootstrap.servers for the leader. If it is
+        # the last of them, it would find none, and could not complete its controlled shutdown.
+        for removed in self.history.last_removed:
+            self.out.send.append(SendBeginQuorumEpoch(to=removed, epoch=self.epoch))
 
     def _become_follower(self, leader_id: int, now_ms: int) -> None:
         assert leader_id != self.settings.node_id, "a node does not follow itself"

@@ -118,6 +118,13 @@ class VoterHistory:
         return self._entries[-1][0] if self._entries else None
 
     @property
+    def last_removed(self) -> tuple[int, ...]:
+        """The nodes that the last change of members has removed, until a snapshot replaces that change."""
+        present = self.last.ids
+        before = next((voters.ids for _, _, voters in reversed(self._entries) if voters.ids != present), ())
+        return tuple(node_id for node_id in before if node_id not in present)
+
+    @property
     def kraft_version(self) -> int:
         return self._entries[-1][1] if self._entries else 0
 

@@ -125,7 +125,10 @@ class VoterNetwork:
         return next(((endpoint.host, endpoint.port) for endpoint in endpoints if endpoint.name == listener_name), None)
 
     def set_voters(self, voters: VoterSet) -> None:
-        """Use the addresses of the present voters."""
+        """Use the addresses of the present voters. A removed one keeps its address: it may still be the leader."""
+        for former in self._voters.ids:
+            if voters.get(former) is None and (address := self.address_of(former)) is not None:
+                self._named[former] = address
         self._voters = voters
 
     def learn_endpoint(self, node_id: int, listener_name: str, address: Address) -> None:
@@ -166,7 +169,8 @@ class VoterNetwork:
     async def _ask(self, request: SendVote | SendBeginQuorumEpoch | SendEndQuorumEpoch) -> None:
         address, seconds = self.address_of(request.to), self._settings.request_timeout_ms / 1000
         if address is None:
-            log.warning("no address of a voter", voter=request.to)
+            if self._voters.get(request.to) is not None:
+                log.warning("no address of a voter", voter=request.to)
             return
         api_key, message = self._message_of(request)
         deadline = asyncio.get_running_loop().time() + seconds

@@ -34,6 +34,9 @@ async def send(
     """Send a request. Return the event for the answer, or None if there is no answer or nothing to do about it."""
     api_key, message = _message_of(request, cluster_id)
     try:
+        if isinstance(message, add_raft_voter_request.AddRaftVoterRequest):
+            # Before Kafka 4.2, a leader always answers after the commit.
+            message.ack_when_committed = (await connections.peer(address)).version_of(api_key) == 0
         answer = await connections.request(address, api_key, message, seconds=seconds)
     except (PeerLost, KafkaError, DecodeError) as error:
         log.debug("no answer about the voters", node=request.to, api=api_key.name, reason=error)
@@ -78,7 +81,6 @@ def _message_of(request: VoterRequest, cluster_id: str) -> tuple[ApiKey, Message
                 voter_id=voter.node_id,
                 voter_directory_id=directory_id,
                 listeners=[add.Listener(name=one.name, host=one.host, port=one.port) for one in voter.endpoints],
-                ack_when_committed=False,
             )
         case SendRemoveVoter():
             return ApiKey.REMOVE_RAFT_VOTER, RemoveRaftVoterRequest(
