@@ -7,10 +7,11 @@ from pathlib import Path
 
 import pytest
 
-from harness.clusters import OttlaNode
-from harness.processes import free_port, wait_until
+from harness.clusters import OttlaNode, ottla_command
+from harness.command import Ottla
+from harness.processes import end, free_port, spawn, wait_until
 from harness.several import QUICK, SECONDS, OttlaCluster, read_all, wait_in_sync
-from ottla.client import KafkaError, TopicPartition
+from ottla.client import KafkaError, NewTopic, TopicPartition
 from ottla.client.sync import Admin, Producer
 
 MakeNode = Callable[..., OttlaNode]
@@ -116,6 +117,53 @@ def test_a_node_with_a_new_disk_takes_the_place_of_its_former_self(make_node: Ma
             seconds=SECONDS,
             what="the new voter",
         )
+
+
+def test_the_leader_and_a_dead_node_are_decommissioned(make_node: MakeNode, tmp_path: Path) -> None:
+    nodes = {number: make_node(number, controller_quorum_auto_join_enable="true") for number in (1, 2, 3)}
+    for node in nodes.values():
+        node.start()
+    first, second, third = nodes.values()
+    ottla = Ottla(first.bootstrap, tmp_path)
+    values = [b"%d" % number + bytes(100_000) for number in range(30)]
+    with Admin(second.bootstrap) as admin:
+        wait_voters(admin, {1, 2, 3})
+        admin.create_topics([NewTopic("orders", assignment={0: (1, 3)}), NewTopic("wide", assignment={0: (1, 2, 3)})])
+        with Producer(first.bootstrap) as producer:
+            for value in values:
+                producer.send("orders", value=value)
+        refused = ottla("cluster", "decommission", "1", "--yes", code=1)
+        assert b"too few for the replicas of wide" in refused.stdout
+        assert b"`ottla partition move --from 1 -r 2`" in refused.stdout
+        ottla("partition", "move", "--from", "1", "-r", "2", "--topic", "wide", "--yes")
+
+        # The first run is killed while the throttle holds the replica back.
+        arguments = ["cluster", "decommission", "1", "--yes"]
+        slow = [*ottla_command(), *arguments, "--throttle", "1k"]
+        interrupted = spawn(slow, stderr=tmp_path / "interrupted", env=ottla.environment)
+        try:
+            orders = TopicPartition("orders", 0)
+            wait_until(lambda: orders in admin.list_reassignments(), seconds=SECONDS, what="the drain")
+        finally:
+            end(interrupted)
+        assert b"decommissioned node 1" in ottla(*arguments).stderr
+        assert first.process is not None
+        assert first.process.wait(SECONDS) == 0
+        first.kill()
+        assert voters(admin) == {2, 3}
+        assert not [entry for entry in admin.describe_config("orders") if "throttled" in entry.name and entry.value]
+        with pytest.raises(RuntimeError, match="ottla cluster recommission 1"):
+            first.start()
+
+        ottla = Ottla(second.bootstrap, tmp_path)
+        ottla("cluster", "recommission", "1")
+        first.start()
+        wait_voters(admin, {1, 2, 3})
+        third.kill()
+        ottla("cluster", "decommission", "3", "--yes")
+        assert voters(admin) == {1, 2}
+    assert [broker["node_id"] for broker in ottla.json("cluster", "brokers")] == [1, 2]
+    assert read_all(second.bootstrap, "orders", len(values)) == values
 
 
 def test_configured_voters_become_changeable(tmp_path: Path) -> None:

@@ -130,7 +130,7 @@ def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ot
     with Admin(three.bootstrap) as admin:
         admin.create_topics([NewTopic(slow, assignment={0: (1, 2)})])
         admin.create_topics([NewTopic(topic, assignment={0: (1, 2), 1: (2, 3)}), NewTopic(alone, assignment={0: (2,)})])
-        assert b"move --from 2" in ottla("cluster", "unregister", "2", "--yes", code=1).stderr
+        assert b"decommission 2" in ottla("cluster", "unregister", "2", "--yes", code=1).stderr
         three.nodes[2].kill()
         try:
             # Some partitions are without a leader, others under-replicated.

@@ -69,7 +69,8 @@ def test_a_cluster_moves_to_ottla(cluster_kind: str, tmp_path: Path) -> None:
             producer.send("payments", b"100")
         execute(OPERATE / "move-from-apache.md", tmp_path, {"bootstrap": source.bootstrap})
 
-    _, *arguments = shlex.split(first_block("move-from-apache.md", "sh"))
+    commands = [block.content for block in blocks((OPERATE / "move-from-apache.md").read_text(encoding="utf-8"))]
+    _, *arguments = shlex.split(next(command for command in commands if command.startswith("ottla start --data")))
     process = spawn([*clusters.ottla_command(), *arguments, "--port", "0"], stderr=tmp_path / "log", cwd=tmp_path)
     try:
         bootstrap = first_line(process, seconds=30).removeprefix("ready bootstrap=")

@@ -19,13 +19,20 @@ BATCH = 100
 
 
 class ExactCopy:
-    """A context manager. ``written`` numbers are acknowledged, ``copied`` ones are in committed transactions."""
+    """A context manager. ``written`` numbers are acknowledged, ``copied`` ones are in committed transactions.
+
+    ``longest_pause`` is the longest time in seconds between two commits.
+    """
 
     def __init__(self, bootstrap: str) -> None:
         self.bootstrap = bootstrap
         self.written = 0
         self.copied = 0
+        self.transactions = 0
+        self.longest_pause = 0.0
         self.failures: list[str] = []
+        self._acknowledged: dict[tuple[int, int], int] = {}
+        self._committed_at: float | None = None
         self._sent = 0
         self._is_writing = self._is_copying = True
         parts = (self._write, self._copy)
@@ -57,8 +64,8 @@ class ExactCopy:
         self._threads[1].join()
         assert not self.failures, self.failures
         assert self.written == self._sent > 0
-        for topic in (SOURCE, COPY):
-            assert sorted(self._read(topic)) == list(range(self.written)), f"{topic} has every number once"
+        assert self._read(SOURCE) == self._acknowledged, "every number is at the offset of its acknowledgement"
+        assert sorted(self._read(COPY).values()) == list(range(self.written)), "every number was copied once"
 
     def _run(self, part: Any) -> None:
         try:
@@ -77,8 +84,9 @@ class ExactCopy:
         left = producer.flush(60)
         assert left == 0, f"{left} numbers were not acknowledged"
 
-    def _delivered(self, error: Any, _message: Any) -> None:
+    def _delivered(self, error: Any, message: Any) -> None:
         assert error is None, error
+        self._acknowledged[message.partition(), message.offset()] = int(message.value())
         self.written += 1
 
     def _copy(self) -> None:
@@ -102,7 +110,7 @@ class ExactCopy:
                 group = consumer.consumer_group_metadata()
                 _until_done(partial(producer.send_offsets_to_transaction, positions, group))
                 _until_done(producer.commit_transaction)
-                self.copied += len(messages)
+                self._record_commit(len(messages))
             except KafkaException as failure:
                 if not failure.args[0].txn_requires_abort():
                     raise
@@ -112,20 +120,29 @@ class ExactCopy:
                     consumer.seek(partition)
         consumer.close()
 
-    def _read(self, topic: str) -> list[int]:
+    def _record_commit(self, numbers: int) -> None:
+        now = time.monotonic()
+        self.longest_pause = max(self.longest_pause, now - (self._committed_at or now))
+        self._committed_at = now
+        self.transactions += 1
+        self.copied += numbers
+
+    def _read(self, topic: str) -> dict[tuple[int, int], int]:
+        """Return the committed numbers by partition and offset."""
         from confluent_kafka import Consumer, TopicPartition
 
         consumer = Consumer(
             {"bootstrap.servers": self.bootstrap, "group.id": "check", "isolation.level": "read_committed"}
         )
-        numbers: list[int] = []
+        numbers: dict[tuple[int, int], int] = {}
         for partition in consumer.list_topics(topic, 30).topics[topic].partitions:
             end = consumer.get_watermark_offsets(TopicPartition(topic, partition), 30)[1]
             consumer.assign([TopicPartition(topic, partition, 0)])
             deadline = time.monotonic() + 30
             while consumer.position([TopicPartition(topic, partition)])[0].offset < end:
                 assert time.monotonic() < deadline, f"{topic}-{partition} cannot be read to its end"
-                numbers += [int(message.value()) for message in consumer.consume(1000, 0.2) if not message.error()]
+                messages = [message for message in consumer.consume(1000, 0.2) if not message.error()]
+                numbers |= {(partition, message.offset()): int(message.value()) for message in messages}
         consumer.close()
         return numbers
 

@@ -11,6 +11,7 @@ from random import Random, SystemRandom
 
 from ottla.broker.cluster.controller_channel import ClusterController
 from ottla.broker.cluster.crash_detector import detecting_crashes
+from ottla.broker.cluster.departure import refuse_if_departed, wait_departed
 from ottla.broker.cluster.lifecycle import LocalController
 from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
 from ottla.broker.kraft.bootstrap import (
@@ -92,6 +93,10 @@ class ControllerNode:
         """Wait for a failure that stops the node, and raise it. Cancel this to stop for other reasons."""
         raise await asyncio.shield(self._supervisor.failure)
 
+    async def wait_decommissioned(self) -> None:
+        assert self._driver is not None, "the node has started"
+        await wait_departed(self._driver)
+
     async def stop(self) -> None:
         """Stop the node in order. Idempotent."""
         if not self._stopped and self.address:
@@ -139,6 +144,7 @@ class ControllerNode:
         routes = controller_routes(parts, lambda plain: authorization.protect(observed(plain)))
         self._listeners.open_controllers(routes, self._clock)
         await driver.wait_caught_up()
+        refuse_if_departed(driver)
         authorization.set_loaded()
         await make_voters_changeable(self.config, driver)
         self._supervisor.spawn(self._register(incarnation, self._controller), "controller registration")

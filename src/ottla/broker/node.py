@@ -5,8 +5,7 @@ coordinators, accept connections.
 
 If the disk of a log directory fails, the directory and its partitions go offline, and the node continues with the
 others. If the metadata log is in that directory, or no other is left, the node answers the requests in progress and
-stops: ``wait_stopped`` raises ``LogDirectoryFailed``. Apache Kafka halts in the same two cases. The next start uses the
-directory again.
+stops: ``wait_stopped`` raises ``LogDirectoryFailed``. Apache Kafka halts too. The next start uses the directory again.
 
 Stop: accept no new connections, answer the requests in progress, hand over the leaderships, flush everything, write the
 mark of a clean shutdown. After a failure that is a bug (``Supervisor.failure``) the mark is not written, so that the
@@ -23,6 +22,7 @@ from typing import TYPE_CHECKING
 
 from ottla.broker.cluster.broker_channel import BrokerChannel
 from ottla.broker.cluster.controller_channel import ClusterController
+from ottla.broker.cluster.departure import refuse_if_departed, wait_departed
 from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings, LocalController
 from ottla.broker.cluster.topic_creation import TopicCreator
 from ottla.broker.configs.dynamic_config import DynamicConfig
@@ -164,6 +164,9 @@ class Node:
         """Wait for a failure that stops the node, and raise it. Cancel this to stop for other reasons."""
         raise await asyncio.shield(self._supervisor.failure)
 
+    async def wait_decommissioned(self) -> None:
+        await wait_departed(self._driver)
+
     async def stop(self, *, with_all_others: bool = False) -> None:
         """Stop the node in order. Idempotent. ``with_all_others``: no broker remains to which it could hand its
         partitions over."""
@@ -213,11 +216,12 @@ class Node:
         authorization = Authorization(self.config, loader)
         if self.config.is_clustered:
             await self._join_quorum(cluster_id, authorization)
+            refuse_if_departed(self._driver)
         self._make_storage()
         await self._lifecycle.register()
         if not self.config.is_clustered:
             authorization.set_loaded()
-        if self.config.is_clustered:
+        else:
             self._store.mark_running(self._lifecycle.broker_epoch)
         self._follow_config(loader)
         await self._load_logs(loader, now_ms)

@@ -7,7 +7,7 @@ the other sources name other brokers.
 """
 
 import os
-from collections.abc import Coroutine, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
 from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
 
 import click
@@ -69,6 +69,10 @@ class Connection(Struct, frozen=True, kw_only=True):
         from ottla.client import Admin
 
         return Admin(**self._options("admin"))
+
+    async def with_admin(self, act: "Callable[[Admin], Awaitable[T]]") -> T:
+        async with self.admin() as admin:
+            return await act(admin)
 
     def consumer(self, **arguments: Any) -> "Consumer":
         """Return a consumer. ``arguments`` come from the command line and override the settings."""

@@ -24,7 +24,7 @@ COMMANDS: Final = {
     "acl": ("ottla.cli.commands.acl", "Manage ACLs; explain why access is allowed or denied."),
     "backup": ("ottla.cli.commands.backup", "Back up any Kafka cluster; restore it as of any moment."),
     "bench": ("ottla.cli.commands.bench", "Benchmark throughput and latency."),
-    "cluster": ("ottla.cli.commands.cluster", "Inspect brokers, quorum, log directories and health."),
+    "cluster": ("ottla.cli.commands.cluster", "Inspect brokers and health; remove nodes; migrate."),
     "completion": ("ottla.cli.commands.completion", "Print shell completion for bash, zsh or fish."),
     "config": ("ottla.cli.commands.config", "Show and change configuration; list all keys."),
     "connect": ("ottla.cli.commands.connect", "Run Kafka Connect and manage connectors."),

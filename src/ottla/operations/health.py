@@ -138,7 +138,7 @@ def _cluster_id(cluster_ids: Mapping[str, str], info: ClusterInfo) -> HealthRow:
 def _brokers(info: ClusterInfo) -> list[HealthRow]:
     fenced = [broker.node_id for broker in info.brokers if broker.fenced]
     if fenced:
-        leave = f"`ottla partition move --from {fenced[0]}`, then `ottla cluster unregister {fenced[0]}`"
+        leave = f"`ottla cluster decommission {fenced[0]}`"
         fix = f"start it, or check its log: it cannot reach the controller. If it is permanently gone: {leave}."
         return [problem("brokers", f"fenced: {shown_names(fenced)}", fix)]
     return [ok("brokers", f"{len(info.brokers)} alive")]

@@ -40,6 +40,12 @@ async def check_quorum(admin: Admin, info: ClusterInfo) -> list[HealthRow]:
     return [_controller(quorum.leader, info), *_replicas(observation, info), *_clock(quorum, int(time.time() * 1000))]
 
 
+async def live_quorum(admin: Admin) -> tuple[Quorum, frozenset[int]]:
+    """Return the quorum, and the voters that do not fetch now. Raises ``TimeoutError`` unless a majority does."""
+    observation = await _observe(admin, awaits_silent=False)
+    return observation.quorum, frozenset(voter.node_id for voter in observation.absent_voters())
+
+
 class _Observation:
     """The leader's latest description of the quorum, and the voters that have not fetched since its first one."""
 
@@ -57,16 +63,21 @@ class _Observation:
         followers = [replica for replica in self.quorum.replicas if replica.role == "voter"]
         return [replica for replica in followers if (replica.last_fetch_ms or 0) < self._since_ms]
 
+    def is_silent(self, voter: QuorumReplica) -> bool:
+        last_ms = voter.last_fetch_ms
+        return last_ms is not None and _described_at_ms(self.quorum) - last_ms > VOTER_SECONDS * 1000
+
     def has_majority(self) -> bool:
         voters = [replica for replica in self.quorum.replicas if replica.role != "observer"]
         return len(self.absent_voters()) < len(voters) / 2
 
 
-async def _observe(admin: Admin) -> _Observation:
+async def _observe(admin: Admin, *, awaits_silent: bool = True) -> _Observation:
     """Wait for the voters to fetch, as they do at least every 500 ms. Raises ``TimeoutError`` unless a majority does.
 
     One description is not enough: a leader that has lost its majority can commit nothing, but responds as the leader
-    until it resigns some seconds later.
+    until it resigns some seconds later. Without ``awaits_silent``, do not wait for a voter that the leader has
+    missed for ``VOTER_SECONDS`` already.
     """
     async with asyncio.timeout(QUORUM_SECONDS):
         observation = _Observation(await _ask_leader(admin))
@@ -75,7 +86,7 @@ async def _observe(admin: Admin) -> _Observation:
             observation.record(await _ask_leader(admin))
     with suppress(TimeoutError):
         async with asyncio.timeout(VOTER_SECONDS):
-            while observation.absent_voters():
+            while any(awaits_silent or not observation.is_silent(voter) for voter in observation.absent_voters()):
                 await asyncio.sleep(POLL_SECONDS)
                 observation.record(await _ask_leader(admin))
     return observation

@@ -8,7 +8,7 @@ import pytest
 
 from ottla.metadata.controller import Controller, ControllerSettings
 from ottla.metadata.controller.brokers import Heartbeat, Registration
-from ottla.metadata.features import FRESH_LEVELS, broker_features
+from ottla.metadata.features import FRESH_LEVELS, FeatureRange, broker_features
 from ottla.metadata.image import ClusterImage, Endpoint
 from ottla.metadata.record import MetadataRecord
 from ottla.metadata.transaction import TransactionTracker
@@ -56,13 +56,14 @@ class Cluster:
         previous_epoch: int = -1,
         run: int = 0,
         log_dirs: tuple[Uuid, ...] | None = None,
+        features: tuple[FeatureRange, ...] = (),
     ) -> int:
         registration = Registration(
             broker_id=broker_id,
             cluster_id="cluster",
             incarnation_id=Uuid(bytes([run, *[broker_id] * 15])),
             endpoints=(Endpoint(name="PLAINTEXT", host="localhost", port=9000 + broker_id),),
-            features=broker_features(),
+            features=features or broker_features(),
             log_dirs=log_dirs or (Uuid(bytes([200, *[broker_id] * 15])),),
             rack=rack,
             previous_epoch=previous_epoch,

@@ -5,6 +5,7 @@ from typing import Any
 from ottla.metadata.controller.configs import ConfigChange, ConfigOperation
 from ottla.metadata.controller.state import GrowingTopic
 from ottla.metadata.controller.topics import CreateTopics, NewTopic
+from ottla.metadata.features import controller_features
 from ottla.metadata.image import CLUSTER_DEFAULT
 from ottla.model.decommissioned import decommission_key, decommissioned_nodes
 
@@ -39,3 +40,14 @@ def test_neither_new_nor_growing_topics_get_a_replica_there(make_cluster: Any) -
     cluster.advance(2000)
     create(cluster, "orders")
     assert brokers_of(cluster, OFFSETS) == brokers_of(cluster, "orders") == {1, 2}
+
+
+def test_a_successor_of_the_other_product_causes_no_growth(make_cluster: Any) -> None:
+    cluster = make_cluster(broker_session_timeout_ms=10**9, growing_topics=(GrowingTopic(name=OFFSETS, replicas=3),))
+    cluster.join(1)
+    create(cluster, OFFSETS)
+    # A broker of Apache Kafka has the features of a controller.
+    cluster.register(2, features=controller_features())
+    cluster.beat(2)
+    cluster.advance(2000)
+    assert brokers_of(cluster, OFFSETS) == {1}

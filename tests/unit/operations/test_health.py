@@ -175,7 +175,7 @@ def test_brokers_and_controller() -> None:
     check, text = found(cluster)
     assert check == "error brokers"
     assert text.startswith("fenced: 2 | start it, or check its log: it cannot reach the controller. ")
-    assert text.endswith("permanently gone: `ottla partition move --from 2`, then `ottla cluster unregister 2`.")
+    assert text.endswith("permanently gone: `ottla cluster decommission 2`.")
     cluster = Cluster()
     cluster.controller = -1
     assert found(cluster)[0] == "error controller"

@@ -46,6 +46,9 @@ class DynamicConfig:
 
     def _parsed(self, image: ClusterImage) -> BrokerConfig:
         cluster, broker = dict(image.config(CLUSTER_DEFAULT)), dict(image.config(self._own))
+        if self._static.node_id in image.decommissioned:
+            # This is how a controller of Apache Kafka learns to place no replicas here.
+            broker["cordoned.log.dirs"] = "*"
         while cluster or broker:
             layers = ConfigLayers(static=self._static.properties, cluster=cluster, broker=broker)
             try:

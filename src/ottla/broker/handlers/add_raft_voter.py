@@ -4,6 +4,7 @@ Behaviour:
 - Only the leader changes the voters, by one at a time. Others answer NOT_LEADER_OR_FOLLOWER.
 - The new voter must have read the whole metadata log, else REQUEST_TIMED_OUT: the request can be sent again.
 - With kraft.version 0 the voters are configured and cannot be changed (UNSUPPORTED_VERSION).
+- A decommissioned node is refused (INVALID_REQUEST). Apache Kafka lets it join again.
 
 Versions:
 - v1: AckWhenCommitted says whether the answer waits until the new voters are committed.
@@ -35,6 +36,8 @@ class AddRaftVoterHandler(Struct, frozen=True, kw_only=True):
             return _refused("Add voter request didn't include a valid voter")
         if not request.listeners:
             return _refused("Add voter request didn't include an endpoint of the voter")
+        if request.voter_id in self.driver.loader.image.decommissioned:
+            return _refused(f"Node {request.voter_id} is decommissioned")
         voter = Voter(
             node_id=request.voter_id,
             directory_id=request.voter_directory_id,

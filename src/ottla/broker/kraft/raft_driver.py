@@ -118,6 +118,8 @@ class RaftDriver:
         self._network = network
         self._known_voters: VoterSet | None = None
         self.raft = self._load()
+        self.raft.may_join = False
+        self._has_caught_up = False
         self._submitted: deque[tuple[Command, asyncio.Future[Any]]] = deque()
         self._events: deque[Event] = deque()
         self._asked: dict[int, Deferred[Any]] = {}
@@ -386,6 +388,9 @@ class RaftDriver:
             yield from self._perform(self.raft.step(flushed, self._clock.now_ms()))
             yield from self._settle()
         self._note_caught_up()
+        if self.settings.raft.auto_join:
+            self._has_caught_up = self._has_caught_up or self._is_caught_up()
+            self.raft.may_join = self._has_caught_up and self.node_id not in self.loader.image.decommissioned
 
     def _settle(self) -> Work:
         """Apply committed records, and start the controller if this node is the leader and has applied all of them."""

@@ -1,27 +1,20 @@
-"""`ottla cluster`: info, health, acknowledge, brokers, quorum, logdirs, features, upgrade, apis, unregister."""
+"""`ottla cluster`: info, health, acknowledge, brokers, quorum, logdirs, features, apis."""
 
-from collections.abc import Awaitable, Callable
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
 import click
 
+from ottla.cli.commands.cluster_changes import CHANGES
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import (
     HELP_NAMES,
-    Failure,
-    Number,
     Scope,
-    confirm,
     connection_options,
     output_option,
     scope_options,
     service_url_options,
-    yes_option,
 )
 from ottla.cli.output.printing import (
-    GREEN,
-    RED,
-    YELLOW,
     Column,
     count_text,
     moment,
@@ -32,7 +25,6 @@ from ottla.cli.output.printing import (
     say,
     show_all,
     size_text,
-    style,
 )
 from ottla.operations.rows import (
     Acknowledged,
@@ -45,9 +37,6 @@ from ottla.operations.rows import (
     LogDirRow,
     Quorum,
 )
-
-if TYPE_CHECKING:
-    from ottla.client import Admin
 
 BROKERS: Final = (
     Column("NODE", lambda row: row.node_id),
@@ -93,7 +82,11 @@ APIS: Final = (
 
 @click.group(name="cluster", context_settings=HELP_NAMES)
 def command() -> None:
-    """Inspect a cluster: brokers, quorum, log directories, features and health."""
+    """Inspect a cluster, remove nodes, and migrate from or to Apache Kafka."""
+
+
+for change in CHANGES:
+    command.add_command(change)
 
 
 @command.command()
@@ -103,7 +96,7 @@ def info(*, connection: Connection, output: str) -> None:
     """Show the brokers and the number of topics and partitions."""
     from ottla.operations import cluster as calls
 
-    cluster: ClusterInfo = run_client(_with(connection, calls.cluster_info))
+    cluster: ClusterInfo = run_client(connection.with_admin(calls.cluster_info))
     if output not in ("table", "wide"):
         _data(output, cluster)
         return
@@ -128,7 +121,7 @@ def brokers(*, connection: Connection, output: str) -> None:
     """List brokers. Includes fenced ones if the cluster reports them."""
     from ottla.operations import cluster as calls
 
-    show_all(output, run_client(_with(connection, calls.cluster_info)).brokers, BROKERS)
+    show_all(output, run_client(connection.with_admin(calls.cluster_info)).brokers, BROKERS)
 
 
 @command.command()
@@ -142,6 +135,7 @@ def health(*, scope: Scope, connection: Connection, output: str) -> int:
     checked are warnings. The probe of a broker's container and a rolling restart should use --brokers-only.
     """
     from ottla.cli.checks.services import examine
+    from ottla.cli.output.health import print_health
 
     result = run_client(examine(connection, scope, deep=False))
     if output in ("table", "wide"):
@@ -196,7 +190,7 @@ def quorum(*, connection: Connection, output: str) -> None:
     """Show the quorum's voters and observers with their lag."""
     from ottla.operations import cluster as calls
 
-    description: Quorum = run_client(_with(connection, calls.describe_quorum))
+    description: Quorum = run_client(connection.with_admin(calls.describe_quorum))
     if output not in ("table", "wide"):
         _data(output, description)
         return
@@ -220,7 +214,7 @@ def logdirs(node_ids: tuple[int, ...], *, connection: Connection, output: str) -
     from ottla.cli.errors.messages import say_outcomes
     from ottla.operations import cluster as calls
 
-    rows, errors = run_client(_with(connection, lambda admin: calls.log_directories(admin, node_ids)))
+    rows, errors = run_client(connection.with_admin(lambda admin: calls.log_directories(admin, node_ids)))
     if errors and not rows:
         raise next(iter(errors.values()))
     show_all(output, rows, DIRECTORIES)
@@ -234,37 +228,7 @@ def features(*, connection: Connection, output: str) -> None:
     """Show the finalized and supported feature levels."""
     from ottla.operations import cluster as calls
 
-    show_all(output, run_client(_with(connection, calls.features)), FEATURES)
-
-
-@command.command()
-@click.argument("updates", metavar="FEATURE=LEVEL...", nargs=-1, required=True)
-@yes_option
-@connection_options
-def upgrade(updates: tuple[str, ...], *, yes: bool, connection: Connection) -> None:
-    """Raise finalized feature levels, such as metadata.version=33.
-
-    Asks for confirmation. Every node must support the new levels; `ottla cluster features` shows one broker's.
-    """
-    levels = dict(map(_feature_level, updates))
-
-    async def update(admin: "Admin", *, validate_only: bool) -> None:
-        for error in (await admin.update_features(levels, validate_only=validate_only)).values():
-            if error is not None:
-                raise error
-
-    wanted = ", ".join(f"{name}={level}" for name, level in levels.items())
-    run_client(_with(connection, lambda admin: update(admin, validate_only=True)))
-    confirm(f"Finalize {wanted}? Releases that do not support this can no longer open the data.", (), yes=yes)
-    run_client(_with(connection, lambda admin: update(admin, validate_only=False)))
-    say(f"finalized {wanted}")
-
-
-def _feature_level(setting: str) -> tuple[str, int]:
-    name, _, level = setting.partition("=")
-    if not (name and level.isascii() and level.isdigit() and len(level) < 5):
-        raise click.BadParameter(f"{setting!r} is not FEATURE=LEVEL, such as metadata.version=33")
-    return name, int(level)
+    show_all(output, run_client(connection.with_admin(calls.features)), FEATURES)
 
 
 @command.command()
@@ -279,58 +243,6 @@ def apis(*, connection: Connection, output: str) -> None:
             return await calls.api_versions(cluster)
 
     show_all(output, run_client(ask()), APIS)
-
-
-@command.command()
-@click.argument("node_id", metavar="ID", type=Number(0))
-@yes_option
-@connection_options
-def unregister(node_id: int, *, yes: bool, connection: Connection) -> None:
-    """Unregister the permanently stopped broker ID.
-
-    Asks for confirmation. Reassign its replicas first: `ottla partition move --from ID`.
-    """
-    from ottla.operations import cluster as calls
-
-    cluster: ClusterInfo = run_client(_with(connection, calls.describe_cluster))
-    found = next((broker for broker in cluster.brokers if broker.node_id == node_id), None)
-    if found is None:
-        raise Failure(f"the cluster has no broker {node_id}", "`ottla cluster brokers` lists the brokers.")
-    if found.replicas:
-        held = count_text(found.replicas, "replica")
-        raise Failure(f"broker {node_id} has {held}", f"reassign them first: `ottla partition move --from {node_id}`.")
-    if not found.fenced:
-        raise Failure(f"broker {node_id} is still running", "stop it first: a running broker registers again.")
-    confirm(f"Unregister broker {node_id}?", (), yes=yes)
-    run_client(_with(connection, lambda admin: admin.unregister_broker(node_id)))
-    say(f"unregistered broker {node_id}")
-
-
-def print_health(health: ClusterHealth) -> None:
-    """Print the results of the checks, one per line, faults first. Advice for several of them is printed once."""
-    from itertools import groupby
-
-    from ottla.operations.findings import reservations
-
-    marks = {"ok": style("ok  ", GREEN), "warning": style("warn", YELLOW), "error": style("FAIL", RED)}
-    order = {"error": 0, "warning": 1, "ok": 2}
-    rows = sorted(health.checks, key=lambda row: order[row.severity])
-    for (severity, check, fix), alike in groupby(rows, key=lambda row: (row.severity, row.check, row.fix)):
-        for row in alike:
-            put(f"{marks[severity]}  {check}: {row.finding}\n")
-        if fix is not None:
-            put(f"      fix: {fix}\n")
-    if not health.healthy:
-        put(style("needs attention", RED) + "\n")
-    elif phrases := reservations(rows):
-        put(style(f"no failure found, but {'; '.join(phrases)}", YELLOW) + "\n")
-    else:
-        put(style("healthy", GREEN) + "\n")
-
-
-async def _with(connection: Connection, act: "Callable[[Admin], Awaitable[Any]]") -> Any:
-    async with connection.admin() as admin:
-        return await act(admin)
 
 
 def _data(output: str, value: Any) -> None:

@@ -33,7 +33,7 @@ def command(directory: Path | None, *, scope: Scope, connection: Connection, out
     """
     import msgspec
 
-    from ottla.cli.commands.cluster import print_health
+    from ottla.cli.output.health import print_health
     from ottla.operations.health import verdict
 
     rows = _machine()

@@ -31,6 +31,7 @@ LOCAL: Final = "127.0.0.1"
 """The address of the metadata quorum, which only the nodes themselves use."""
 PORTS: Final = range(12_000, 32_000)
 READY: Final = "ready bootstrap="
+DECOMMISSIONED: Final = "decommissioned node="
 STOP_SECONDS: Final = 30.0
 
 
@@ -129,7 +130,7 @@ class SharedOptions(Struct, frozen=True, kw_only=True):
 
 
 class NodeProcess:
-    """Runs one node, and starts it again when it ends."""
+    """Runs one node, and starts it again when it ends, unless it was decommissioned."""
 
     def __init__(self, plan: NodePlan, shared: SharedOptions, on_ready: Callable[[int], None]) -> None:
         """``on_ready`` gets the node's number whenever the node has started and accepts connections."""
@@ -138,6 +139,7 @@ class NodeProcess:
         self._on_ready = on_ready
         self._process: asyncio.subprocess.Process | None = None
         self._was_ready = False
+        self._is_decommissioned = False
         self._stopping = asyncio.Event()
 
     async def run(self, stop_cluster: asyncio.Event) -> bool:
@@ -147,6 +149,11 @@ class NodeProcess:
             started = loop.time()
             status = await self._run_once()
             if self._stopping.is_set():
+                break
+            if self._is_decommissioned:
+                say(f"broker {self.plan.node_id} was decommissioned, and stays stopped")
+                # The other nodes do not wait for it.
+                self._on_ready(self.plan.node_id)
                 break
             if not self._was_ready:
                 say(f"error: broker {self.plan.node_id} failed to start and exited with status {status}")
@@ -194,6 +201,8 @@ class NodeProcess:
             if line.startswith(READY.encode()):
                 self._was_ready = True
                 self._on_ready(self.plan.node_id)
+            elif line.startswith(DECOMMISSIONED.encode()):
+                self._is_decommissioned = True
 
     async def _pass_on(self, lines: asyncio.StreamReader) -> None:
         async for line in lines:

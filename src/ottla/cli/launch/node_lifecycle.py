@@ -2,10 +2,13 @@
 
 import asyncio
 import errno
+import os
 import signal
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING
 
+from ottla.broker.cluster.departure import Decommissioned
 from ottla.broker.metrics.endpoint import MetricsAddressError
 from ottla.broker.server.listeners import AddressError
 from ottla.cli.launch.start_settings import DEFAULT_PORT
@@ -23,6 +26,12 @@ async def start_node(node: "Node | ControllerNode", stop: asyncio.Event) -> int 
     directory."""
     try:
         return None if await _start_unless_stopped(node, stop) else 0
+    except Decommissioned:
+        node_id = node.config.node_id
+        _announce_departure(node.config)
+        say(f"error: node {node_id} was decommissioned")
+        say(f"fix: use another node.id and an empty directory, or run `ottla cluster recommission {node_id}` first.")
+        return 1
     except MetricsAddressError as error:
         say(f"error: cannot serve metrics on {error.strerror}")
         say("fix: set ottla.metrics.listener to a local address with a free port.")
@@ -36,11 +45,25 @@ async def start_node(node: "Node | ControllerNode", stop: asyncio.Event) -> int 
 
 
 async def watch_node(node: "Node | ControllerNode", stop: asyncio.Event) -> None:
-    """Wait for ``stop``. Raises the failure that stops the node."""
+    """Wait for ``stop``, or until the node is decommissioned. Raises the failure that stops the node."""
+
+    async def stop_when_decommissioned() -> None:
+        await node.wait_decommissioned()
+        _announce_departure(node.config)
+        stop.set()
+
     async with asyncio.TaskGroup() as group:
         watch = group.create_task(node.wait_stopped(), name="watch the node")
+        departure = group.create_task(stop_when_decommissioned(), name="stop when decommissioned")
         await stop.wait()
         watch.cancel()
+        departure.cancel()
+
+
+def _announce_departure(config: "BrokerConfig") -> None:
+    """Tell the process that runs this one not to restart it. It may have closed the pipe after the ready line."""
+    with suppress(BrokenPipeError):
+        os.write(sys.stdout.fileno(), f"decommissioned node={config.node_id}\n".encode())
 
 
 async def _start_unless_stopped(node: "Node | ControllerNode", stop: asyncio.Event) -> bool:

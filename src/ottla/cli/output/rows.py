@@ -8,7 +8,7 @@ from typing import Any
 
 from msgspec import Struct
 
-from ottla.operations.rows import SeekRow, TierRow
+from ottla.operations.rows import HealthRow, SeekRow, TierRow
 
 
 class TopicRow(Struct, frozen=True, kw_only=True):
@@ -337,3 +337,25 @@ class ConnectorRow(Struct, frozen=True, kw_only=True):
 class ConnectorOffsetRow(Struct, frozen=True, kw_only=True):
     partition: dict[str, Any]
     offset: dict[str, Any] | None
+
+
+class NewNode(Struct, frozen=True, kw_only=True):
+    """``properties`` is the text of ``file``, which ``commands`` read."""
+
+    node_id: int
+    replaces: int
+    file: str
+    properties: str
+    hidden: list[str]
+    commands: list[str]
+
+
+class MigrationState(Struct, frozen=True, kw_only=True):
+    """``next_step`` is add-node, remove-node, stop-node, blocked or done. ``node`` is the node that it concerns."""
+
+    next_step: str
+    node: int | None
+    old_nodes: list[int]
+    new_nodes: list[int]
+    checks: list[HealthRow]
+    new_node: NewNode | None

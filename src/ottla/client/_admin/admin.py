@@ -507,6 +507,12 @@ class Admin:
 
         await unregister_broker(self._cluster, node_id)
 
+    async def unregister_controller(self, node_id: int) -> None:
+        """Remove the registration of a controller that will not come back. This needs metadata.version 33."""
+        from ottla.client._admin.cluster import unregister_controller
+
+        await unregister_controller(self._cluster, node_id)
+
     async def describe_features(self) -> "dict[str, FeatureDescription]":
         """Return the levels of the cluster's features."""
         from ottla.client._admin.cluster import describe_features

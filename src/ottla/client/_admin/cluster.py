@@ -27,6 +27,7 @@ from ottla.wire.messages.describe_quorum_request import DescribeQuorumRequest, P
 from ottla.wire.messages.describe_quorum_response import DescribeQuorumResponse, ReplicaState
 from ottla.wire.messages.remove_raft_voter_request import RemoveRaftVoterRequest
 from ottla.wire.messages.unregister_broker_request import UnregisterBrokerRequest
+from ottla.wire.messages.unregister_controller_request import UnregisterControllerRequest
 from ottla.wire.messages.update_features_request import FeatureUpdateKey, UpdateFeaturesRequest
 from ottla.wire.messages.update_features_response import UpdateFeaturesResponse
 
@@ -53,13 +54,18 @@ class ClusterDescription(Struct, frozen=True, kw_only=True):
 
 
 class QuorumReplica(Struct, frozen=True, kw_only=True):
-    """A voter or observer of the quorum. Times are in milliseconds, -1 if not known."""
+    """A voter or observer of the quorum. Times are in milliseconds, -1 if not known. ``listeners`` maps the name of
+    each listener of a voter to its host and port; it is empty before Kafka 3.9."""
 
     node_id: int
     directory_id: Uuid
     log_end_offset: int
     last_fetch_at: int
     last_caught_up_at: int
+    listeners: Mapping[str, tuple[str, int]] = {}
+
+    def __hash__(self) -> int:
+        return hash((self.node_id, self.directory_id))
 
 
 class QuorumDescription(Struct, frozen=True, kw_only=True):
@@ -149,12 +155,16 @@ async def describe_quorum(cluster: Cluster) -> QuorumDescription:
     raise_for(response.error_code, response.error_message, "the quorum")
     partition = response.topics[0].partitions[0]
     raise_for(partition.error_code, partition.error_message, "the quorum")
+    listeners = {
+        node.node_id: {listener.name: (listener.host, listener.port) for listener in node.listeners}
+        for node in response.nodes
+    }
     return QuorumDescription(
         leader=partition.leader_id,
         leader_epoch=partition.leader_epoch,
         high_watermark=partition.high_watermark,
-        voters=tuple(map(_replica, partition.current_voters)),
-        observers=tuple(map(_replica, partition.observers)),
+        voters=tuple(_replica(state, listeners.get(state.replica_id, {})) for state in partition.current_voters),
+        observers=tuple(_replica(state, {}) for state in partition.observers),
     )
 
 
@@ -181,6 +191,12 @@ async def remove_voter(cluster: Cluster, node_id: int, directory_id: Uuid) -> No
 async def unregister_broker(cluster: Cluster, node_id: int) -> None:
     response = await ask_controller(cluster, ApiKey.UNREGISTER_BROKER, UnregisterBrokerRequest(broker_id=node_id))
     raise_for(response.error_code, response.error_message, f"broker {node_id}")
+
+
+async def unregister_controller(cluster: Cluster, node_id: int) -> None:
+    request = UnregisterControllerRequest(controller_id=node_id)
+    response = await ask_controller(cluster, ApiKey.UNREGISTER_CONTROLLER, request)
+    raise_for(response.error_code, response.error_message, f"controller {node_id}")
 
 
 async def describe_features(cluster: Cluster) -> dict[str, FeatureDescription]:
@@ -281,11 +297,12 @@ async def alter_replica_log_dirs(
     }
 
 
-def _replica(state: ReplicaState) -> QuorumReplica:
+def _replica(state: ReplicaState, listeners: Mapping[str, tuple[str, int]]) -> QuorumReplica:
     return QuorumReplica(
         node_id=state.replica_id,
         directory_id=state.replica_directory_id,
         log_end_offset=state.log_end_offset,
         last_fetch_at=state.last_fetch_timestamp,
         last_caught_up_at=state.last_caught_up_timestamp,
+        listeners=listeners,
     )

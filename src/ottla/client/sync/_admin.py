@@ -379,6 +379,10 @@ class Admin:
         """Remove a broker that will not come back."""
         self._portal.run(self._client.unregister_broker(node_id))
 
+    def unregister_controller(self, node_id: int) -> None:
+        """Remove the registration of a controller that will not come back. This needs metadata.version 33."""
+        self._portal.run(self._client.unregister_controller(node_id))
+
     def describe_features(self) -> dict[str, FeatureDescription]:
         """Return the levels of the cluster's features."""
         return self._portal.run(self._client.describe_features())

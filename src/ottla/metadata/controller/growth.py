@@ -23,6 +23,7 @@ from ottla.metadata.controller.leadership import partition_change
 from ottla.metadata.controller.placement import place_replicas
 from ottla.metadata.controller.replication_defaults import DEFAULT_REPLICAS, default_min_isr, is_service_topic
 from ottla.metadata.controller.state import ControllerState, GrowingTopic, MetadataDecision
+from ottla.metadata.features import KEY_INDEX
 from ottla.metadata.image import (
     CLUSTER_DEFAULT,
     NO_LEADER,
@@ -39,6 +40,7 @@ from ottla.settings.values import parse_list
 def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
     """Take the next step for each topic. Check again later if a topic is still growing."""
     brokers = [broker for broker in state.image.assignable_brokers() if broker.active]
+    size = _size_after_migration(brokers)
     records: list[MetadataRecord] = []
     state.next_growth_ms = None
     for growing in (*_internal_topics(state), *_service_topics(state)):
@@ -48,11 +50,11 @@ def decide_growth(state: ControllerState, now_ms: int) -> MetadataDecision:
         if any(Assignment.of(partition).reducing for partition in topic.partitions):
             state.expect_growth(now_ms)
             continue
-        more = list(_more_replicas(state, topic, brokers, min(growing.replicas, len(brokers))))
+        more = list(_more_replicas(state, topic, brokers, min(growing.replicas, size)))
         records.extend(more)
         if more or any(Assignment.of(partition).reassigning for partition in topic.partitions):
             state.expect_growth(now_ms)
-        elif state.min_isr(topic.name) < (min_isr := _wanted_min_isr(state, topic, growing)) <= len(brokers):
+        elif state.min_isr(topic.name) < (min_isr := _wanted_min_isr(state, topic, growing)) <= size:
             if all(len(partition.isr) >= min_isr for partition in topic.partitions):
                 records.extend(_set_min_isr(state, topic, min_isr))
             else:
@@ -73,6 +75,13 @@ def decide_end_of_growth(state: ControllerState, reduced: Mapping[str, int]) -> 
     for growing in filter(is_reduced, _service_topics(state)):
         records.extend(_set_min_isr(state, state.image.topics[growing.name], state.min_isr(growing.name)))
     return records
+
+
+def _size_after_migration(brokers: list[BrokerRegistration]) -> int:
+    """Count the brokers of Ottla or those of Apache Kafka, whichever are more. Where both run, the one kind replaces
+    the other, and a topic that had grown onto both would keep a broker from leaving."""
+    of_ottla = sum(KEY_INDEX in broker.features for broker in brokers)
+    return max(of_ottla, len(brokers) - of_ottla)
 
 
 def _internal_topics(state: ControllerState) -> list[GrowingTopic]:

@@ -177,6 +177,10 @@ def test_a_cordoned_directory_gets_no_new_partitions(tmp_path: Path) -> None:
         await alter(again, BROKER, cordoned_log_dirs=None)
         while again.partitions.image.brokers[1].cordoned_log_dirs:
             await asyncio.sleep(0.01)
+        for value in ("true", None):
+            await alter(again, CLUSTER_DEFAULT, ottla_decommissioned_node_1=value)
+            while again.partitions.image.brokers[1].all_dirs_cordoned != bool(value):
+                await asyncio.sleep(0.01)
         await again.stop()
 
     in_loop(scenario)

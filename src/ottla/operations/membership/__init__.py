@@ -1,0 +1,1 @@
+"""How a node leaves a cluster: what is known of the nodes (``members``), and the rules (``decommission``)."""
