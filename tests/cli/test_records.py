@@ -188,3 +188,28 @@ def test_consume_ends_when_its_reader_has_gone(ottla: Ottla) -> None:
         assert process.stdout.readline() == b"a\n"
         process.stdout.close()
         assert process.wait(30) == 128 + signal.SIGPIPE
+
+
+def test_a_copy_says_when_it_commits_aborted_records_or_moves_records(ottla: Ottla) -> None:
+    source, other = ottla.topic("-p", "2"), ottla.topic("-p", "2")
+    with Producer(ottla.bootstrap, transactional_id=source) as producer:
+        for value, end in ((b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction)):
+            producer.begin_transaction()
+            for partition in (0, 1):
+                producer.send(source, value, key=b"k", partition=partition)
+            producer.flush()
+            end()
+        # A producer's next transaction begins only after the markers of its last one.
+        producer.begin_transaction()
+        producer.send(source, b"open", partition=0)
+        lines = ottla("consume", source, "-e", "-f", "json")
+        assert f"open transaction in {source}-0;".encode() in lines.stderr
+        producer.abort_transaction()
+    assert [json.loads(line)["value"] for line in lines.stdout.splitlines()] == ["committed"] * 2
+    plain = ottla("consume", source, "-e")
+    assert b"aborted" in plain.stdout
+    assert b"--isolation read_committed" in plain.stderr
+    assert b"--keep-partitions prevents" in ottla("produce", other, "-f", "json", stdin=lines.stdout).stderr
+    ottla("produce", source, "-f", "json", "-H", "copy=1", stdin=lines.stdout)
+    returned = ottla("consume", source, "-e", "--header", "copy", "-f", "%p %v\\n")
+    assert sorted(returned.stdout.splitlines()) == [b"0 committed", b"1 committed"]

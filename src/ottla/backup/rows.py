@@ -1,8 +1,11 @@
-"""The results of `ottla backup list` and `verify`. Their fields are the stable shape of ``-o json``."""
+"""The results of `ottla backup list`, `verify` and `restore-topic`. Their fields are the stable shape of their JSON."""
 
+from collections.abc import Mapping
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
+
+from ottla.operations.rows import SeekRow
 
 if TYPE_CHECKING:
     from ottla.backup.journal import Journal
@@ -38,6 +41,36 @@ class Verdict(Struct, frozen=True, kw_only=True):
     @property
     def is_intact(self) -> bool:
         return not self.damage and not any(point.damaged_partitions for point in self.points)
+
+
+class RestoredTopic(Struct, frozen=True, kw_only=True):
+    name: str
+    source_name: str
+    partitions: int
+    replication_factor: int
+    records: int
+    size: int
+    """The bytes of the records in the backup."""
+    resumed_records: int
+    """How many of the records an earlier run had written."""
+    configs: Mapping[str, str]
+    retention_held: Mapping[str, str]
+    """The source's values of the retention settings that are -1 now."""
+
+
+class TopicsReport(Struct, frozen=True, kw_only=True):
+    """The result of restoring topics into a running cluster, or the plan of a dry run."""
+
+    moment_ms: int
+    is_dry_run: bool
+    topics: tuple[RestoredTopic, ...]
+    schemas: tuple[str, ...]
+    """The versions that are added to the registry."""
+    group_offsets: tuple[SeekRow, ...]
+    """Where each group continues. `ottla group seek` reads such rows from a file."""
+    unmoved_groups: tuple[str, ...]
+    """The groups whose ``group_offsets`` are not committed."""
+    notices: tuple[str, ...]
 
 
 def point_rows(journal: "Journal") -> list[PointRow]:

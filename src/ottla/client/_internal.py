@@ -32,7 +32,7 @@ _MODULES: Final = {
     "ottla.client._consumer.consumer": ("begin_ranges", "expire_metadata", "set_idle", "topic_id_of"),
     "ottla.client._consumer.decode": ("Fetched", "iter_batches"),
     "ottla.client._consumer.ranges": ("RangeRead",),
-    "ottla.client._consumer.skipped": ("skipped_offsets", "take_skipped_ranges"),
+    "ottla.client._consumer.skipped": ("skipped_offsets", "take_skipped_ranges", "watch_fetches"),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.groups": ("GroupSnapshot",),
     "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot"),
@@ -66,7 +66,7 @@ if TYPE_CHECKING:
     from ottla.client._consumer.consumer import begin_ranges, expire_metadata, set_idle, topic_id_of
     from ottla.client._consumer.decode import Fetched, iter_batches
     from ottla.client._consumer.ranges import RangeRead
-    from ottla.client._consumer.skipped import skipped_offsets, take_skipped_ranges
+    from ottla.client._consumer.skipped import skipped_offsets, take_skipped_ranges, watch_fetches
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.groups import GroupSnapshot
     from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot

@@ -9,7 +9,7 @@ import click
 from msgspec import Struct, to_builtins
 
 from ottla.backup.restore.report import Report
-from ottla.backup.rows import PointRow, Verdict, point_rows
+from ottla.backup.rows import PointRow, TopicsReport, Verdict, point_rows
 from ottla.cli.connection import Connection, key_values, run_client
 from ottla.cli.options import (
     HELP_NAMES,
@@ -21,6 +21,7 @@ from ottla.cli.options import (
     connection_options,
     output_option,
     parse_moment,
+    setting_values,
     yes_option,
 )
 from ottla.cli.output.printing import Column, count_text, moment, print_data, put, say, show_all, size_text
@@ -379,5 +380,74 @@ def restore(
         report = run_client(restore_backup(store, request, exact=exact, yes=yes))
     if output == "table":
         print_report(report)
+    else:
+        print_data(output, to_builtins(report))
+
+
+@command.command(name="restore-topic")
+@store_options
+@click.argument("topics", metavar="TOPIC...", nargs=-1, required=True)
+@click.option("--as", "new_name", metavar="NAME", help="The new name; with several topics, such as '{topic}-restored'.")
+@click.option(
+    "--at",
+    metavar="TIME",
+    help="As for `restore`.  [default: the newest restore point in which the topics have records]",
+)
+@click.option("-r", "--replicas", type=Number(1), help="Replication factor.  [default: the broker's]")
+@click.option(
+    "-c",
+    "--config",
+    "configs",
+    metavar="K=V",
+    multiple=True,
+    callback=setting_values,
+    help="Topic setting; repeatable.",
+)
+@click.option("--apply-retention", is_flag=True, help="Keep retention settings that delete restored records at once.")
+@click.option("--without-schemas", is_flag=True, help="Leave the schema registry and the records' ids as they are.")
+@click.option(
+    "--schemas-topic", metavar="NAME", help="The topic of the cluster's registry.  [default: as in the backup]"
+)
+@click.option(
+    "--groups/--no-groups",
+    "with_groups",
+    default=None,
+    help="Commit the consumer groups' positions as new offsets.  [default: unless the name is new]",
+)
+@click.option("--dry-run", is_flag=True, help="Check everything, and show the plan without applying it.")
+@yes_option
+@connection_options
+@output_option(TopicsReport, formats=("table", "json", "yaml"))
+def restore_topic(
+    *,
+    location: Location,
+    topics: tuple[str, ...],
+    new_name: str | None,
+    at: str | None,
+    dry_run: bool,
+    yes: bool,
+    connection: Connection,
+    output: str,
+    **options: Any,
+) -> None:
+    """Restore TOPICs from the backup at URL into the running cluster, with their settings and schemas.
+
+    The committed records return to their partitions, with new offsets. A topic must be missing or empty. If the
+    command is interrupted, run it again.
+    """
+    from ottla.backup.topic_restore.run import Request
+    from ottla.cli.calls.topic_restores import restore_topics
+    from ottla.cli.output.topic_restore_report import print_topics_report
+
+    names = {topic: topic if new_name is None else new_name.replace("{topic}", topic) for topic in topics}
+    if len(set(names.values())) < len(names):
+        raise click.UsageError("with several topics, --as needs {topic}, as in --as '{topic}-restored'")
+    if options["without_schemas"] and options["schemas_topic"] is not None:
+        raise click.UsageError("--schemas-topic conflicts with --without-schemas")
+    request = Request(names=names, at_ms=None if at is None else parse_moment(at, "--at"), **options)
+    with location.open() as store:
+        report = run_client(restore_topics(store, connection, request, dry_run=dry_run, yes=yes))
+    if output == "table":
+        print_topics_report(report)
     else:
         print_data(output, to_builtins(report))

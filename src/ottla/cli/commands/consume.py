@@ -68,6 +68,7 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     share_group: str | None
     group_protocol: str
     isolation: str | None
+    is_json: bool
     key: bytes | None
     """The key as it is printed, if --key has no wildcards."""
     latest: bool
@@ -135,7 +136,7 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     "--isolation",
     type=click.Choice(["read_uncommitted", "read_committed"]),
     help="Isolation level: whether to show records of open and aborted transactions.  [default: read_uncommitted; "
-    "read_committed with --latest or from a key index]",
+    "read_committed with -f json, with --latest or from a key index]",
 )
 @click.option(
     "--schema/--no-schema",
@@ -187,7 +188,7 @@ def command(form: str, connection: Connection, **options: Any) -> None:
     from ottla.cli.records.record_output import PrintOptions
 
     display = DisplayOptions(**{name: options.pop(name) for name in DisplayOptions.__struct_fields__})
-    chosen = _options(**options)
+    chosen = _options(is_json=form == "json", **options)
     readable = Readable(display, connection.config, form)
     shown = PrintOptions(_printer(form), _filter(options), readable)
     if chosen.count == 0:
@@ -290,8 +291,16 @@ async def _consume(connection: Connection, shown: "PrintOptions", options: Consu
 
 
 async def _scan(connection: Connection, output: "RecordOutput", options: ConsumeOptions) -> None:
-    isolation = options.isolation or ("read_committed" if options.latest else "read_uncommitted")
+    from ottla.cli.records.aborted import AbortWarning, note_open_transactions
+    from ottla.client._internal import watch_fetches
+
+    # JSON is the format for copies, and `ottla produce` cannot tell that a record was aborted.
+    isolation = options.isolation or ("read_committed" if options.latest or options.is_json else "read_uncommitted")
     async with _consumer(connection, options, isolation) as consumer:
+        if isolation == "read_uncommitted" and not sys.stdout.isatty():
+            watch_fetches(consumer, AbortWarning())
+        if options.is_json and options.isolation is None and options.end == Position(kind="end"):
+            await note_open_transactions(connection, await consumer.partitions())
         if options.group is None:
             begin, stop = await _bounds(consumer, options)
             targets = await _seek(consumer, begin, stop)

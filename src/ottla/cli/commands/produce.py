@@ -31,6 +31,7 @@ from ottla.cli.records.schema_values import SchemaOptions, Schemas, registry_opt
 if TYPE_CHECKING:
     import asyncio
 
+    from ottla.cli.records.placement import Placement
     from ottla.client import Producer
 
 BATCH_BYTES: Final = 256 * 1024
@@ -46,7 +47,7 @@ Examples:
   ottla produce orders -f csv --key-column id a.csv     # one JSON object per row
   ottla produce prices -K : prices.txt                  # key:value
   ottla produce orders -f '%k\\t%h\\t%v' a.tsv b.tsv      # key, headers, value
-  ottla consume a -e --isolation read_committed -f json |
+  ottla consume a -e -f json |
     ottla produce b -f json --keep-partitions           # a copy, with new offsets
   echo '{"id": 7}' | ottla produce orders --schema order.avsc
 """
@@ -92,7 +93,12 @@ Examples:
 @registry_option
 @csv_options
 @click.option("--timestamp", "timestamp_ms", type=Number(0), metavar="MS", help="The timestamp of every record.")
-@click.option("--keep-partitions", is_flag=True, help="JSON: send each record to the partition it names.")
+@click.option(
+    "--keep-partitions/--no-keep-partitions",
+    default=None,
+    help="JSON: send each record to the partition it names, not to that of its key.  [default: only if the records "
+    "were read from this topic]",
+)
 @click.option(
     "--acks",
     type=click.Choice(["all", "1", "0"]),
@@ -222,6 +228,8 @@ def _options(*, key: str | None, key_separator: str | None, headers: Sequence[st
         raise click.UsageError("--key and --key-separator are mutually exclusive")
     if separator == b"":
         raise click.UsageError("--key-separator must not be empty")
+    if rest["keep_partitions"] is None and (key is not None or rest["partition"] is not None):
+        rest["keep_partitions"] = False
     return ProduceOptions(
         key=None if key is None else os.fsencode(key),
         separator=separator,
@@ -251,7 +259,12 @@ async def _produce(
             schemas = None if reading.schemas is None else await reading.schemas.register(producer, options.topic)
             if source.typed:
                 say("enter one record per line; press Ctrl-D to finish")
-            sending = _InputSender(producer, source, options, progress)
+            placement = None
+            if reading.name == "json" and options.keep_partitions is None:
+                from ottla.cli.records.placement import Placement
+
+                placement = Placement(connection, producer, options.topic)
+            sending = _InputSender(producer, source, options, progress, placement)
             await sending.run(reading, schemas)
     except (Exception, KeyboardInterrupt) as error:
         progress.end()
@@ -266,7 +279,14 @@ async def _produce(
 class _InputSender:
     """Sends the input with the producer, at most at the requested rate, and counts the acknowledged records."""
 
-    def __init__(self, producer: "Producer", source: Input, options: ProduceOptions, progress: Progress) -> None:
+    def __init__(
+        self,
+        producer: "Producer",
+        source: Input,
+        options: ProduceOptions,
+        progress: Progress,
+        placement: "Placement | None",
+    ) -> None:
         import asyncio
 
         from ottla.cli.records.deliveries import InputDeliveries
@@ -278,6 +298,7 @@ class _InputSender:
         self._options = options
         self._deliveries = InputDeliveries()
         self._progress = progress
+        self._placement = placement
         self._began = asyncio.get_running_loop().time()
 
     async def run(self, reading: _InputFormat, schemas: Schemas | None) -> None:
@@ -329,8 +350,10 @@ class _InputSender:
             before = self.records
             if parse is None:
                 await self._send_lines(chunk)
-            else:
+            elif self._placement is None:
                 await self._send_records(chunk.place, read_chunk(chunk, parse))
+            else:
+                await self._send_records(chunk.place, await self._placement.placed(chunk, read_chunk(chunk, parse)))
             self._advance(self.records - before, chunk.size)
 
     def _advance(self, records: int, size: int) -> None:

@@ -25,9 +25,9 @@ def print_report(report: "Report") -> None:
             ("Paused connectors", report.paused_connectors),
         ]
     )
-    _print_list("Not restored", report.omissions)
-    _print_list("Notes", report.notices)
-    _print_list("Next steps", _next_steps(report))
+    print_list("Not restored", report.omissions)
+    print_list("Notes", report.notices)
+    print_list("Next steps", _next_steps(report))
 
 
 def _next_steps(report: "Report") -> list[str]:
@@ -73,6 +73,6 @@ def _next_steps(report: "Report") -> list[str]:
     return steps
 
 
-def _print_list(heading: str, items: Sequence[str]) -> None:
+def print_list(heading: str, items: Sequence[str]) -> None:
     if items:
         put(f"\n{heading}:\n" + "".join(f"- {item}\n" for item in items))

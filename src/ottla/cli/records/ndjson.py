@@ -70,6 +70,14 @@ class InputRecord(NamedTuple):
     headers: tuple[Header, ...]
 
 
+class Origin(msgspec.Struct, frozen=True):
+    """Where the record of a line was read."""
+
+    topic: str | None = None
+    partition: int | None = None
+    offset: int | None = None
+
+
 _encoder = msgspec.json.Encoder()
 _decoder = msgspec.json.Decoder(_Line)
 _WHOLE_LINES = "each line must be a complete object, as `jq -c` prints them"
@@ -111,6 +119,14 @@ def decode_line(line: bytes) -> InputRecord:
         raise ValueError(f"{error}{hint}") from None
     except Base64Error as error:
         raise ValueError(f"not valid base64: {error}") from None
+
+
+def decode_origin(line: bytes) -> Origin:
+    """Return the origin of a line that ``decode_line`` accepts."""
+    try:
+        return msgspec.json.decode(line, type=Origin)
+    except msgspec.ValidationError:
+        return Origin()
 
 
 def to_text(data: bytes | None) -> Text:

@@ -28,7 +28,8 @@ class ProduceOptions(Struct, frozen=True, kw_only=True):
     separator: bytes | None = None
     partition: int | None = None
     headers: tuple[tuple[str, bytes], ...] = ()
-    keep_partitions: bool = False
+    keep_partitions: bool | None = False
+    """None leaves it to ``placement``, which gets the partitions that the lines name."""
     empty_is_null: bool = False
     timestamp_ms: int | None = None
     rate: int | None = None
@@ -144,7 +145,7 @@ def _parse_json(options: ProduceOptions) -> Parse:
         if not line.strip():
             return None
         record = decode_line(line)
-        partition = record.partition if options.keep_partitions else options.partition
+        partition = options.partition if options.keep_partitions is False else record.partition
         key = record.key if options.key is None else options.key
         timestamp = record.timestamp if options.timestamp_ms is None else options.timestamp_ms
         return key, record.value, record.headers + options.headers, partition, timestamp

@@ -39,6 +39,8 @@ class DeliveredRecords:
     """Takes fetched data from the fetcher and hands it out as batches, records or lists of records."""
 
     def __init__(self, fetcher: Fetcher, *, check_crcs: bool, make: Callable[..., Any]) -> None:
+        self.on_fetched: Callable[[Fetched], None] | None = None
+        """Sees each piece before it is handed out, with its transaction markers."""
         self._fetcher = fetcher
         self._check_crcs = check_crcs
         self._make = make
@@ -273,6 +275,8 @@ class DeliveredRecords:
         """Hand out this piece next."""
         self._reading = reading
         self._piece_end = fetched.next_offset
+        if self.on_fetched is not None:
+            self.on_fetched(fetched)
         if fetched.only is None:
             self._only = None
             self._piece = iter_batches(fetched, check_crcs=self._check_crcs, make=self._make)

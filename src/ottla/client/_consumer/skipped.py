@@ -1,15 +1,21 @@
-"""The offsets that a started consumer has skipped because their records had been deleted. Not a public interface."""
+"""What a started consumer skips: the offsets of deleted records, and transaction markers. Not a public interface."""
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any
 
 from ottla.client._consumer.consumer import Consumer
+from ottla.client._consumer.decode import Fetched
 from ottla.model import TopicPartition
 
 
 def skipped_offsets(consumer: Consumer[Any, Any]) -> Mapping[str, int]:
     """Return by topic how many offsets were skipped."""
     return consumer._fetcher.skipped_offsets  # noqa: SLF001 - not public
+
+
+def watch_fetches(consumer: Consumer[Any, Any], on_fetched: Callable[[Fetched], None]) -> None:
+    """Show a function the fetched batches, including the control batches, before their records are returned."""
+    consumer._delivered.on_fetched = on_fetched  # noqa: SLF001 - not public
 
 
 def take_skipped_ranges(consumer: Consumer[Any, Any], partition: TopicPartition, position: int) -> list[range]:

@@ -30,10 +30,10 @@ class Import(NamedTuple):
 
 def plan_import(source: State, target: State, *, topic: str, new_topic: str, used: Collection[int | UUID]) -> Import:
     """Return the import for ``topic``, which is called ``new_topic`` in the target. Its records name ``used``."""
-    renamed = _subjects_of(source, topic, new_topic)
+    renamed = subjects_of(source, topic, new_topic)
     own = [version for subject in renamed for version in source.subjects[subject].values()]
-    unknown = set(used) - _names(list(source.every()))
-    if set(used) - unknown - _names(own):
+    unknown = set(used) - schema_names(list(source.every()))
+    if set(used) - unknown - schema_names(own):
         # The subjects are not named after the topic, so any schema can be in its records.
         others = [version for version in source.every() if version.subject not in renamed]
     else:
@@ -46,13 +46,13 @@ def plan_import(source: State, target: State, *, topic: str, new_topic: str, use
             conflicts.append(conflict)
         elif version.version not in target.subjects.get(version.subject, {}):
             missing.append(version)
-    records = [*map(write_schema, missing), *_configs(source, target, renamed)]
+    records = [*map(write_schema, missing), *subject_configs(source, target, renamed)]
     if wanted or unknown:
         records += _reservation(source, target, [number for number in unknown if isinstance(number, int)])
     return Import(tuple(records), len(missing), list(dict.fromkeys(conflicts)), sorted(map(str, unknown)))
 
 
-def _subjects_of(source: State, topic: str, new_topic: str) -> dict[str, str]:
+def subjects_of(source: State, topic: str, new_topic: str) -> dict[str, str]:
     """Return the topic's subjects in all contexts, each with its name in the target."""
     renamed = {}
     for subject in source.subjects:
@@ -62,7 +62,7 @@ def _subjects_of(source: State, topic: str, new_topic: str) -> dict[str, str]:
     return renamed
 
 
-def _names(versions: Collection[StoredSchema]) -> set[int | UUID]:
+def schema_names(versions: Collection[StoredSchema]) -> set[int | UUID]:
     """Return the ids and GUIDs by which a record can name one of ``versions``."""
     return {name for version in versions for name in (version.id, UUID(version.schema.guid))}
 
@@ -96,7 +96,7 @@ def _conflict(target: State, version: StoredSchema, *, is_referenced: bool) -> s
     return None  # Records find their schema by its id, under whichever subject.
 
 
-def _configs(source: State, target: State, renamed: dict[str, str]) -> Iterator[TopicRecord]:
+def subject_configs(source: State, target: State, renamed: dict[str, str]) -> Iterator[TopicRecord]:
     for subject, new_subject in renamed.items():
         if subject in source.configs and new_subject not in target.configs and new_subject not in target.subjects:
             yield write_config(new_subject, source.configs[subject])

@@ -1,0 +1,110 @@
+"""The rules of `ottla backup restore-topic`: the moment, schema ids, settings and group offsets."""
+
+from typing import Any
+
+import pytest
+
+from ottla.backup.errors import BackupError
+from ottla.backup.layout import PartitionState, Point, TopicState
+from ottla.backup.topic_restore.groups import new_offset
+from ottla.backup.topic_restore.moments import TopicHistories
+from ottla.backup.topic_restore.schema_ids import SchemaUsage
+from ottla.backup.topic_restore.settings import source_settings
+from ottla.backup.topic_restore.survey import PartitionSurvey
+from ottla.records.reader import Record
+
+
+def topic(name: str, topic_id: str = "first", records: int = 1, **fields: Any) -> TopicState:
+    partition = PartitionState(log_id=0, start_offset=5, cut_offset=5 + records, end_offset=5 + records)
+    fields = {"configs": {}, "inherited_configs": {}, **fields}
+    return TopicState(name=name, topic_id=topic_id, replication_factor=3, partitions=(partition,), **fields)
+
+
+POINTS = [
+    Point(moment_ms=1000, topics=(topic("deleted"), topic("emptied"), topic("replaced"))),
+    Point(moment_ms=2000, topics=(topic("emptied"), topic("young"))),
+    Point(moment_ms=3000, topics=(topic("emptied", records=0), topic("young"), topic("replaced", "second"))),
+]
+
+
+@pytest.mark.parametrize(
+    ("names", "moment_ms"), [(["deleted"], 1000), (["emptied"], 2000), (["young"], 3000), (["young", "emptied"], 2000)]
+)
+def test_the_default_moment_is_the_last_with_records(names: list[str], moment_ms: int) -> None:
+    chosen_ms, notices = TopicHistories(POINTS, names).newest_common_moment()
+    assert chosen_ms == moment_ms
+    assert bool(notices) == (moment_ms < 3000)
+
+
+def test_topics_without_a_common_moment_and_unknown_ones_are_refused() -> None:
+    with pytest.raises(BackupError, match="young is in no restore point up to"):
+        TopicHistories(POINTS, ["deleted", "young"]).newest_common_moment()
+    with pytest.raises(BackupError, match="no restore point has typo"):
+        TopicHistories(POINTS, ["young", "typo"])
+
+
+def test_a_topic_that_has_replaced_another_names_the_moment_of_that_one() -> None:
+    (notice,) = TopicHistories(POINTS, ["replaced"]).predecessor_notices("replaced", "second")
+    assert "--at 1970-01-01T00:00:01.000Z" in notice
+
+
+@pytest.mark.parametrize(
+    ("values", "has_subject", "expected"),
+    [
+        ([b"\0\0\0\0\1ab", None, b"\0\0\0\0\3ab"], False, [b"\0\0\0\0\x09ab", None, b"\0\0\0\0\3ab"]),
+        ([b"\0\0\0\0\1ab", b"text"], True, [b"\0\0\0\0\x09ab", b"text"]),
+        ([b"\0\0\0\0\1ab", b"\xff\xfe"], False, [b"\0\0\0\0\1ab", b"\xff\xfe"]),
+        ([b"\0\0\0\0\1abc"], False, [b"\0\0\0\0\1abc"]),
+    ],
+    ids=["all have ids", "a subject proves ids", "other binary data", "longs"],
+)
+def test_only_schema_ids_are_rewritten(
+    values: list[bytes | None], *, has_subject: bool, expected: list[bytes | None]
+) -> None:
+    records = [Record(0, 0, None, value) for value in values]
+    usage = SchemaUsage("value", {1, 3}, has_subject=has_subject)
+    usage.add(records)
+    assert [usage.renamed(record, {1: 9}).value for record in records] == expected
+
+
+def test_an_id_in_a_header_is_rewritten_and_the_payload_is_not() -> None:
+    record = Record(0, 0, b"\0\0\0\0\1", None, (("__key_schema_id", b"\0\0\0\0\1\2\2"), ("other", None)))
+    usage = SchemaUsage("key", {1}, has_subject=True)
+    usage.add([record])
+    assert usage.names == {1}
+    assert usage.renamed(record, {1: 9}) == record._replace(
+        headers=(("__key_schema_id", b"\0\0\0\0\x09\2\2"), ("other", None))
+    )
+
+
+def test_settings_follow_the_source_for_records_and_the_cluster_for_replicas() -> None:
+    source = topic(
+        "orders",
+        configs={"min.insync.replicas": "2", "segment.ms": "5", "leader.replication.throttled.replicas": "0:1"},
+        inherited_configs={"retention.ms": "-1", "flush.ms": "1"},
+    )
+    inherited = {"retention.ms": "1000", "max.message.bytes": "1048588", "cleanup.policy": "compact"}
+    settings, (notice,) = source_settings(source, inherited=inherited, own={"retention.bytes": "1"}, replicas=1)
+    assert settings == {"retention.ms": "-1", "retention.bytes": "-1", "cleanup.policy": "delete", "segment.ms": "5"}
+    assert "min.insync.replicas=2" in notice
+
+
+@pytest.mark.parametrize(
+    ("current", "stored", "restored", "is_source", "expected"),
+    [
+        (None, 12, range(0), False, 1),
+        (None, 99, range(0), False, 3),
+        (14, 10, range(20, 20), True, 22),
+        (500, None, range(0), False, 0),
+        (2, 10, range(2), False, None),
+        (20, 10, range(20, 23), True, None),
+    ],
+    ids=["in a gap", "at the end", "further than in the backup", "stale", "reads already", "perhaps moved already"],
+)
+def test_a_group_continues_at_its_first_unconsumed_record(
+    current: int | None, stored: int | None, restored: range, *, is_source: bool, expected: int | None
+) -> None:
+    survey = PartitionSurvey(len(restored), [offset for offset in (current, stored) if offset is not None])
+    survey.add([Record(offset, 0, None, None) for offset in (10, 13)], 0)
+    survey.add([Record(14, 0, None, None)], 0)
+    assert new_offset(current=current, stored=stored, restored=restored, survey=survey, is_source=is_source) == expected
