@@ -101,8 +101,10 @@ async def commit_cursor(request: Request, backends: Backends) -> Any:
     offsets = {TopicPartition(commit.topic, number): offset for number, offset in parse_cursor(commit.cursor).items()}
     await refuse_beyond_end(backends.admin, offsets)
     name = path_value(request, "group")
-    with _without_members(name):
-        raise_first(await backends.admin.alter_group_offsets(name, offsets) if offsets else {})
+    rows = [offset_reset.seek_row(name, partition, None, offset) for partition, offset in offsets.items()]
+    if rows:
+        with _without_members(name):
+            await offset_reset.carry_out(backends.admin, name, rows)
     return commit
 
 

@@ -11,9 +11,11 @@ import pytest
 from msgspec.structs import replace
 
 from harness.console_api import ConsoleApi
-from ottla.client.sync import Producer
+from ottla.client import OffsetAndMetadata, TopicPartition
+from ottla.client.sync import Admin, Producer
 from ottla.console.records import pages
 from ottla.console.routes.topics import existing_topic
+from ottla.streams.runtime import checkpoints
 from ottla.testing import KafkaBroker
 
 COUNT = 60
@@ -92,6 +94,17 @@ def test_a_cursor_and_a_group_continue_with_new_records(api: ConsoleApi, broker:
     assert values(api.get(path, cursor=empty["cursor"])) == ["new"]
     assert values(api.get(path, group=topic)) == ["new"]
     assert values(api.get(path, order="newest", until=empty["end"])) == ["new"]
+
+
+def test_a_committed_cursor_keeps_the_metadata_of_a_streams_application(api: ConsoleApi, broker: KafkaBroker) -> None:
+    topic = broker.topic(partitions=1)
+    partition = TopicPartition(topic, 0)
+    produce(api, topic, {"value": "skipped"})
+    metadata = checkpoints.encode({}, {"key-placement": 1, "stream-time": 70}, 2)
+    with Admin(broker.bootstrap_servers) as admin:
+        admin.alter_group_offsets(topic, {partition: OffsetAndMetadata(0, metadata)})
+        api.send("POST", f"groups/{topic}/commit", {"topic": topic, "cursor": "0:1"})
+        assert admin.group_offsets(topic) == {partition: OffsetAndMetadata(1, metadata)}
 
 
 def test_aborted_records_are_hidden_on_request(api: ConsoleApi, broker: KafkaBroker) -> None:
