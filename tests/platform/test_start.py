@@ -24,7 +24,7 @@ def children(process: subprocess.Popen[bytes]) -> list[int]:
 
 
 def test_every_service_answers_and_starts_with_its_first_client(tmp_path: Path) -> None:
-    with started(tmp_path, "--services", "all") as (process, addresses):
+    with started(tmp_path, "--services", "all", "--log-level", "info") as (process, addresses):
         assert tuple(addresses) == NAMES
         assert children(process) == []
         assert ask(f"{addresses['registry']}/subjects") == []
@@ -36,6 +36,7 @@ def test_every_service_answers_and_starts_with_its_first_client(tmp_path: Path) 
         assert ask(f"{addresses['registry']}/subjects") == []
         (child,) = children(process)
     wait_until(lambda: not Path(f"/proc/{child}").exists(), seconds=10, what="the services' process to end")
+    assert "service started" in (tmp_path / "log").read_text()
 
 
 def test_queries_are_resumed_without_a_client(tmp_path: Path) -> None:

@@ -67,6 +67,11 @@ def log_to_stderr(level: str) -> None:
         logging.lastResort.setFormatter(_MaskingFormatter())
 
 
+def log_level() -> str:
+    """Return this process's level, for ``log_to_stderr`` in a child process."""
+    return str(logging.getLevelName(logging.getLogger("ottla").getEffectiveLevel()))
+
+
 @contextmanager
 def masked_in_log(mask: Callable[[str], str]) -> Iterator[None]:
     """Apply ``mask`` to every line that this process logs during the block."""

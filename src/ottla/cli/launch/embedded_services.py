@@ -28,7 +28,7 @@ from ottla.cli.launch.services_process import (
 from ottla.cli.output.printing import say
 from ottla.config.definitions import CONNECT_PREFIX, SCHEMA_REGISTRY_URL, SERVICES_CLIENT_PREFIX, SQL_PREFIX
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
-from ottla.runtime.logging import get_logger
+from ottla.runtime.logging import get_logger, log_level
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
 from ottla.services.launcher import Launch, ServicesProcess
 from ottla.services.pool.settings import POOL_SETTINGS
@@ -273,7 +273,14 @@ def start_services(
 
     def launch(descriptors: Mapping[str, int]) -> Launch:
         given = Specification(
-            config, dict(descriptors), with_work(), plan.advertised_hosts, own_settings, node_metrics, lent_login
+            config,
+            dict(descriptors),
+            with_work(),
+            plan.advertised_hosts,
+            own_settings,
+            node_metrics,
+            lent_login,
+            log_level(),
         )
         return child_command(), given
 

@@ -70,6 +70,7 @@ class Specification(Struct, frozen=True):
     """The URLs of the nodes' metrics, which the console includes in its own."""
     lent_login: dict[str, str] | None = None
     """The settings of the Kafka clients, if they log in and the services have no authentication."""
+    log_level: str = "warning"
 
 
 def child_command() -> list[str]:
@@ -283,8 +284,8 @@ def _child() -> None:
     from ottla.runtime.logging import log_to_stderr
     from ottla.services.access import access_rules
 
-    log_to_stderr("warning")
     given = receive_settings(Specification)
+    log_to_stderr(given.log_level)
     sockets = {name: socket.socket(fileno=descriptor) for name, descriptor in given.descriptors.items()}
     access = access_rules(given.config, given.advertised_hosts)
     loop.run(

@@ -5,7 +5,6 @@ overlap.
 """
 
 import asyncio
-import logging
 import os
 import signal
 import socket
@@ -17,7 +16,7 @@ from msgspec import Struct
 
 from ottla.runtime.children import module_command
 from ottla.runtime.futures import settle, wait_for
-from ottla.runtime.logging import get_logger
+from ottla.runtime.logging import get_logger, log_level
 from ottla.services.pool.channel import Channel, Control, Ended, Handler, Hung, Start
 from ottla.services.pool.errors import JobHungError, JobUnavailableError, RemoteError, WorkerLostError
 from ottla.services.pool.settings import PoolSettings
@@ -95,7 +94,7 @@ class WorkerProcess:
             self._fail_runs(f"the worker process {self._reason or outcome}")
 
     async def _spawn(self) -> asyncio.subprocess.Process:
-        level = logging.getLevelName(logging.getLogger("ottla").getEffectiveLevel())
+        level = log_level()
         descriptor = self._child_socket.fileno()
         command = module_command("ottla.services.pool.worker", str(descriptor), str(self._heartbeat_seconds), level)
         with self._child_socket:
