@@ -6,12 +6,15 @@ import pytest
 
 from ottla.backup.errors import BackupError
 from ottla.backup.layout import PartitionState, Point, TopicState
-from ottla.backup.topic_restore.groups import new_offset
+from ottla.backup.topic_restore.groups import ClusterGroups, new_offset
 from ottla.backup.topic_restore.moments import TopicHistories
 from ottla.backup.topic_restore.schema_ids import SchemaUsage
 from ottla.backup.topic_restore.settings import source_settings
 from ottla.backup.topic_restore.survey import PartitionSurvey
+from ottla.client import GroupDescription, MemberDescription
 from ottla.records.reader import Record
+from ottla.sql.execution.engine import QUERY_PREFIX
+from ottla.sql.other_servers import SERVERS_GROUP
 
 
 def topic(name: str, topic_id: str = "first", records: int = 1, **fields: Any) -> TopicState:
@@ -108,3 +111,14 @@ def test_a_group_continues_at_its_first_unconsumed_record(
     survey.add([Record(offset, 0, None, None) for offset in (10, 13)], 0)
     survey.add([Record(14, 0, None, None)], 0)
     assert new_offset(current=current, stored=stored, restored=restored, survey=survey, is_source=is_source) == expected
+
+
+@pytest.mark.parametrize("has_server", [True, False])
+def test_a_failed_query_counts_as_running_while_its_server_runs(*, has_server: bool) -> None:
+    member = MemberDescription(member_id="m", instance_id=None, client_id="c", host="h")
+    servers = GroupDescription(
+        group_id=SERVERS_GROUP, type="classic", state="", assignor="", coordinator=1, members=(member,) * has_server
+    )
+    query = f"{QUERY_PREFIX}CTAS_TOTALS_1"
+    groups = ClusterGroups({SERVERS_GROUP: servers}, {})
+    assert groups.readers("orders", [query, "billing"]) == [query] * has_server

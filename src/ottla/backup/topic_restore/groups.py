@@ -3,9 +3,10 @@
 A group's offset in the source becomes the offset that the first record it has not consumed gets in the new topic.
 """
 
+import re
 from collections import defaultdict
 from collections.abc import Collection, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.backup.topic_restore.destination import GROUP_PREFIX
 from ottla.backup.topic_restore.survey import PartitionSurvey
@@ -13,10 +14,12 @@ from ottla.client import Admin, GroupDescription, KafkaError, OffsetAndMetadata
 from ottla.groups.records import CommittedOffset, OffsetKey
 from ottla.model import TopicPartition
 from ottla.operations import offset_reset
+from ottla.operations.groups import committed_offsets
 from ottla.operations.rows import SeekRow
 
 Positions = dict[str, dict[int, int]]
 """Offsets in one topic, by group and partition."""
+_SQL_QUERY_GROUP: Final = re.compile(r"(_confluent-ksql-.*?)query_")
 
 
 class ClusterGroups(NamedTuple):
@@ -34,12 +37,17 @@ class ClusterGroups(NamedTuple):
         return dict(found)
 
     def readers(self, topic: str, former: Collection[str]) -> list[str]:
-        """Return the groups with members that read a topic, or that did: a deleted topic is in no assignment."""
-        return sorted(
-            name
-            for name, group in self.described.items()
-            if group.members and (name in former or topic in _topics_of(group))
-        )
+        """Return the running groups that read a topic, or that did: a deleted topic is in no assignment."""
+        current = {name for name, group in self.described.items() if topic in _topics_of(group)}
+        return sorted(filter(self._is_running, {*current, *former}))
+
+    def has_members(self, name: str) -> bool:
+        return name in self.described and bool(self.described[name].members)
+
+    def _is_running(self, name: str) -> bool:
+        # A query whose input is missing has left its group. Its server starts it again as soon as the topic exists.
+        query = _SQL_QUERY_GROUP.match(name)
+        return self.has_members(name) or (query is not None and self.has_members(f"{query[1]}servers"))
 
 
 async def read_groups(admin: Admin, topics: Collection[str]) -> ClusterGroups:
@@ -86,19 +94,23 @@ def new_offset(
     return None if current is None else base  # This is an offset of another topic with the same name.
 
 
-async def move_groups(admin: Admin, rows: Sequence[SeekRow]) -> dict[str, KafkaError]:
-    """Commit the offsets. Return the errors by group: a coordinator refuses a group that has members."""
+async def move_groups(admin: Admin, rows: Sequence[SeekRow]) -> dict[str, str]:
+    """Commit the offsets. Return why groups were not moved: they may have started during the restore."""
     by_group = defaultdict(list)
     for row in rows:
         by_group[row.group].append(row)
     errors = {}
     for group, own in by_group.items():
         try:
-            await offset_reset.carry_out(admin, group, own)
+            now = await committed_offsets(admin, group)
+            if all(now.get(TopicPartition(row.topic, row.partition)) in (None, row.before) for row in own):
+                await offset_reset.carry_out(admin, group, own)
+            else:
+                errors[group] = "it has consumed restored records"
         except KafkaError as error:
             if isinstance(error, ConnectionError):
                 raise
-            errors[group] = error
+            errors[group] = str(error)
     return errors
 
 

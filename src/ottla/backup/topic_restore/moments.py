@@ -51,7 +51,7 @@ class TopicHistories:
                 raise BackupError(message, "restore each topic with a command of its own.")
         if moment_ms == self._newest_ms:
             return moment_ms, []
-        return moment_ms, [f"{first_lost} is deleted or empty in the restore points after {moment_text(moment_ms)}"]
+        return moment_ms, [f"{first_lost} is missing or empty in the restore points after {moment_text(moment_ms)}"]
 
     def predecessor_notices(self, name: str, topic_id: str) -> list[str]:
         """Return a notice if the topic has replaced another one with its name, as auto-creation does."""

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from ottla.backup.cut import CutError, Target, moment_text
 from ottla.backup.errors import BackupError
 from ottla.backup.journal import Journal
+from ottla.backup.offline import offline_omissions
 from ottla.backup.restore.selection import select
 from ottla.backup.rows import TopicsReport
 from ottla.backup.store import BackupStore
@@ -66,7 +67,7 @@ class TopicsRestore(Struct, frozen=True, kw_only=True):
         errors = await move_groups(self.registry.clients.admin, rows)
         for topic in self.topics:
             await topic.destination.remove_checkpoint()
-        refusals = (f"the offsets of {group} are not committed: {error.message}" for group, error in errors.items())
+        refusals = (f"the offsets of {group} are not committed: {reason}" for group, reason in errors.items())
         return replace(
             self.plan,
             is_dry_run=False,
@@ -90,6 +91,7 @@ async def prepare_restore(
     }
     moment_ms, notices = _choose_moment(histories, list(destinations.values()), request.at_ms)
     target, source = await _cut(store, journal, moment_ms, list(request.names))
+    notices += (*map(str, journal.damaged_entries.values()), *offline_omissions(target.topics))
     notices += (*target.notices, *source.plan.notices)
     stored = await stored_registry(source)
     topics = []
@@ -111,14 +113,13 @@ async def prepare_restore(
     for topic in topics:
         await topic.check_restored(clients)
         notices += (*topic.notices, *(() if request.without_schemas else topic.schemas.notices()))
-    running = {name for name, group in groups.described.items() if group.members}
     plan = TopicsReport(
         moment_ms=target.moment_ms,
         is_dry_run=True,
         topics=tuple(topic.summary() for topic in topics),
         schemas=tuple(versions),
         group_offsets=tuple(rows),
-        unmoved_groups=tuple(sorted({row.group for row in rows} & running)),
+        unmoved_groups=tuple(sorted(filter(groups.has_members, {row.group for row in rows}))),
         notices=tuple(notices),
     )
     readers = {topic.destination.name: found for topic in topics if (found := _readers(topic, source, groups))}

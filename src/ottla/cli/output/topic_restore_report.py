@@ -55,7 +55,7 @@ def _next_steps(report: "TopicsReport") -> list[str]:
         )
     if report.group_offsets:
         steps.append(
-            "The results of queries, applications and sinks are not rolled back. If one has consumed records after "
-            "its new offsets, it processes them again: RECOMPUTE the query, or run `ottla streams reset`."
+            "The results of queries, applications and sinks are not rolled back. One that is not moved, or that had "
+            "got further than its new offsets, processes records again: RECOMPUTE it, or run `ottla streams reset`."
         )
     return steps
