@@ -65,7 +65,7 @@ class SchemaUsage:
         return self._in_headers | self._in_prefixes if self.has_prefixes else set(self._in_headers)
 
     @property
-    def doubtful_ids(self) -> set[SchemaName]:
+    def ambiguous_ids(self) -> set[SchemaName]:
         """The registered ids with which some of the data begins, although it does not count as having prefixes."""
         if self.has_prefixes or self._are_all_longs:
             return set()

@@ -73,9 +73,9 @@ class TopicSchemas:
                 "lacks. They stay as they are: check that the registry has the same schemas under these ids"
             )
         for part, usage in self._usages.items():
-            if doubtful := sorted(map(str, usage.doubtful_ids)):
+            if ambiguous := sorted(map(str, usage.ambiguous_ids)):
                 notices.append(
-                    f"only some {part}s of {self.name} begin like schema ids ({shown_names(doubtful)}), and the topic "
+                    f"only some {part}s of {self.name} begin like schema ids ({shown_names(ambiguous)}), and the topic "
                     f"has no subject {self.name}-{part}. They stay as they are, and these schemas are not restored"
                 )
         return notices

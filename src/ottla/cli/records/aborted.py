@@ -35,7 +35,7 @@ class AbortWarning:
 
 
 async def note_open_transactions(connection: Connection, partitions: Collection[TopicPartition]) -> None:
-    """Name the partitions that ``read_committed`` ends early, for a user who has not chosen that level."""
+    """Name the partitions that ``read_committed`` ends early, if the user has not chosen that level."""
     async with connection.admin() as admin:
         ends = await admin.list_offsets(dict.fromkeys(partitions, "latest"))
         # Asked last, a stable offset below the end proves an open transaction.
