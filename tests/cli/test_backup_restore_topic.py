@@ -276,10 +276,15 @@ def test_an_interrupted_restore_continues_at_its_moment_and_refuses_other_record
         with pytest.raises(Interrupted):
             restore_in_process(ottla.bootstrap, vault, Request(names={topic: copy}), interrupt_after(count))
     with sync.Producer(ottla.bootstrap) as producer:
-        producer.send(topic, b"after the moment", partition=2)
+        between_ms = time.time_ns() // 1_000_000
+        producer.send(topic, b"after the moment", partition=2, timestamp_ms=between_ms + 1)
         ottla("backup", "create", vault)
         arguments = ("backup", "restore-topic", vault, topic, "--as", copy)
         assert b"continue it with --at" in ottla(*arguments, "--at", "-1ms", code=1).stderr
+        between = (*arguments[:-1], f"{topic}-then", "--at", str(between_ms), "--dry-run")
+        assert ottla.json(*between)["topics"][0]["records"] == total
+        future = (*arguments[:-1], f"{topic}-then", "--at", str(between_ms + DAY_MS), "--exact")
+        assert b"cannot give exactly" in ottla(*future, code=1).stderr
         (report,) = ottla.json(*arguments)["topics"]
         assert 0 < report["resumed_records"] < report["records"] == total
         assert in_order(read(ottla.bootstrap, copy, "read_uncommitted")) == source

@@ -7,6 +7,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.backup.cut import CutError, Target, moment_text
+from ottla.backup.deviations import Deviation, deviations_of
 from ottla.backup.errors import BackupError
 from ottla.backup.journal import Journal
 from ottla.backup.offline import offline_omissions
@@ -46,7 +47,7 @@ class TopicsRestore(Struct, frozen=True, kw_only=True):
     plan: TopicsReport
     readers: Mapping[str, Sequence[str]]
     """For each topic that has any, the running groups that would consume the restored records as new ones."""
-    target: Target
+    deviations: Sequence[Deviation]
     at_ms: int | None
     topics: Sequence[TopicRestore]
     registry: Registry
@@ -124,7 +125,12 @@ async def prepare_restore(
     )
     readers = {topic.destination.name: found for topic in topics if (found := _readers(topic, source, groups))}
     return TopicsRestore(
-        plan=plan, readers=readers, target=target, at_ms=request.at_ms, topics=topics, registry=registry
+        plan=plan,
+        readers=readers,
+        deviations=deviations_of(source.plan.deviations),
+        at_ms=request.at_ms,
+        topics=topics,
+        registry=registry,
     )
 
 

@@ -4,6 +4,7 @@ from ottla.backup.rows import TopicsReport
 from ottla.backup.store import BackupStore
 from ottla.backup.topic_restore.clients import Clients
 from ottla.backup.topic_restore.run import Request, TopicsRestore, prepare_restore
+from ottla.cli.calls.restores import accept_deviations
 from ottla.cli.connection import Connection
 from ottla.cli.options import confirm
 from ottla.cli.output.printing import Progress, say
@@ -11,7 +12,7 @@ from ottla.operations.findings import shown_names
 
 
 async def restore_topics(
-    store: BackupStore, connection: Connection, request: Request, *, dry_run: bool, yes: bool
+    store: BackupStore, connection: Connection, request: Request, *, dry_run: bool, exact: bool, yes: bool
 ) -> TopicsReport:
     async with connection.admin() as admin, connection.cluster() as cluster:
         clients = Clients(admin, cluster, connection.effective_config())
@@ -20,6 +21,7 @@ async def restore_topics(
             restore = await prepare_restore(store, clients, request, progress.add)
         finally:
             progress.end()
+        accept_deviations(restore.deviations, exact=exact, yes=yes or dry_run)
         if warnings := _reader_warnings(restore):
             confirm("Restore while they are running?", warnings, yes=yes or dry_run)
         if dry_run:

@@ -414,6 +414,7 @@ def restore(
     default=None,
     help="Commit the consumer groups' positions as new offsets.  [default: unless the name is new]",
 )
+@click.option("--exact", is_flag=True, help="Fail before writing if any topic may differ from the moment of --at.")
 @click.option("--dry-run", is_flag=True, help="Check everything, and show the plan without applying it.")
 @yes_option
 @connection_options
@@ -424,6 +425,7 @@ def restore_topic(
     topics: tuple[str, ...],
     new_name: str | None,
     at: str | None,
+    exact: bool,
     dry_run: bool,
     yes: bool,
     connection: Connection,
@@ -446,7 +448,7 @@ def restore_topic(
         raise click.UsageError("--schemas-topic conflicts with --without-schemas")
     request = Request(names=names, at_ms=None if at is None else parse_moment(at, "--at"), **options)
     with location.open() as store:
-        report = run_client(restore_topics(store, connection, request, dry_run=dry_run, yes=yes))
+        report = run_client(restore_topics(store, connection, request, dry_run=dry_run, exact=exact, yes=yes))
     if output == "table":
         print_topics_report(report)
     else:
