@@ -586,17 +586,16 @@ def test_a_full_temporary_disk_holds_up_only_the_deletes(
 
 
 @pytest.mark.parametrize("mode", ["backfill", "fail"])
-def test_a_type_that_a_chosen_compatibility_level_forbids_is_named_with_a_remedy(
+def test_a_type_that_the_registry_refuses_is_named_with_a_remedy(
     database: CdcDatabase, registry_url: str, monkeypatch: pytest.MonkeyPatch, mode: str
 ) -> None:
     def run(command: str) -> None:
         subprocess.run([sys.executable, "-m", *command.split(), "--registry", registry_url], check=True, timeout=120)
 
     monkeypatch.setattr("ottla.connect.connectors.debezium.repairs.refused_schemas.RETRY_SECONDS", 0.05)
-    run(f"ottla schema config {TOPIC}-value --set BACKWARD")
     database.sql(f"{TABLE}; CREATE TABLE u (id int PRIMARY KEY)")
     avro = {"value.converter": "AvroConverter", "value.converter.schema.registry.url": registry_url}
-    source = start(database, avro | {"incompatible.schema.handling.mode": mode})
+    source = start(database, avro if mode == "fail" else avro | {"incompatible.schema.handling.mode": mode})
     database.sql("ALTER TABLE t ALTER n TYPE text")
     database.sql("INSERT INTO t VALUES (7, '01'); DELETE FROM t WHERE id IN (1, 7); INSERT INTO u VALUES (8)")
     if mode == "fail":

@@ -76,8 +76,10 @@ def generate(release: Release, seed: int, kinds: Collection[str] | None = None) 
     # Without envelopes, the topic of a table without a key does not say which row has changed.
     if setup.unwraps and "keyless_table" not in chosen and variations.random() < 0.5:
         setup = replace(setup, unwraps_at_source=True)
-    if kinds is None or {"retype", "keyless_table"} & {*kinds}:
-        setup = _vary(setup, Random(f"{release} {seed} owners"), chosen)
+    if setup.format == "avro":
+        setup = replace(setup, settings=setup.settings | {"incompatible.schema.handling.mode": "backfill"})
+    if "keyless_table" in chosen and Random(f"{release} {seed} owners").random() < 0.6:
+        setup = _copying_keyless(setup)
     script = Script(rng, release, setup)
     for _ in range(2):
         table_ddl.create_table(script)
@@ -138,14 +140,10 @@ def _choose_setup(rng: Random, release: Release, kinds: Collection[str]) -> Setu
     )
 
 
-def _vary(setup: Setup, rng: Random, kinds: Collection[str]) -> Setup:
-    """Let a user choose a compatibility level, or the settings that `ottla connect copy` has for such histories."""
-    if setup.format == "avro" and rng.random() < 0.4:
-        return replace(setup, has_chosen_compatibility=True)
-    if "keyless_table" in kinds and rng.random() < 0.6:
-        settings = setup.settings | {"keyless.table.handling.mode": "copy", "snapshot.mode": "when_needed"}
-        return replace(setup, settings=settings, unwraps=False, partitions=1)
-    return setup
+def _copying_keyless(setup: Setup) -> Setup:
+    """Add the settings with which `ottla connect copy` follows tables without a key."""
+    settings = setup.settings | {"keyless.table.handling.mode": "copy", "snapshot.mode": "when_needed"}
+    return replace(setup, settings=settings, unwraps=False, partitions=1)
 
 
 def _add(script: Script, kind: str) -> None:

@@ -58,8 +58,6 @@ class Setup(Struct, frozen=True, kw_only=True):
     unwraps_at_source: bool = False
     """Whether that transform is the source's, so that the topics have rows."""
     partitions: int
-    has_chosen_compatibility: bool = False
-    """Whether a user has set the compatibility level of the first tables' subjects."""
 
     @property
     def copies_keyless(self) -> bool:

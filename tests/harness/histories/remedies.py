@@ -13,6 +13,8 @@ Action = Literal[
     "run", "set", "allow any schema in", "set message.key.columns for", "empty the copies of", "send a signal for"
 ]
 
+TYPE_CHANGES = frozenset({"widen", "widen_key", "rewrite", "rename_column", "retype", "change_key"})
+"""After these a field may have another type. Only a user can decide that a subject's consumers allow that."""
 _STATEMENT = re.compile(r"\b(?:GRANT|(?:ALTER|CREATE) (?:TABLE|ROLE|PUBLICATION)) .+?(?= and GRANT |(?<=`)\)|;|$)")
 """MySQL's connector puts a statement in parentheses."""
 _SETTING = re.compile(r"\bset ([a-z.]+=\w+)")
@@ -42,7 +44,7 @@ def advised(status: str) -> list[Remedy]:
 def is_warranted(remedy: Remedy, history: History) -> bool:
     """Return False if the connector should have helped itself."""
     if remedy.action == "allow any schema in":
-        return history.setup.has_chosen_compatibility
+        return not history.kinds.isdisjoint(TYPE_CHANGES)
     if remedy.action == "set":
         # Debezium's default stops where changes are lost or cannot be decoded.
         return not history.is_ordinary and history.setup.settings.get("snapshot.mode") != "when_needed"

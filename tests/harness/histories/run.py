@@ -92,8 +92,6 @@ class Trial:
             case "sql in the second session":
                 self._execute(self._database.sql_in_second_session, *step.statements)
             case "start the connector":
-                if self._history.setup.has_chosen_compatibility:
-                    self._choose_compatibility()
                 self._source.is_started = True
             case "stop the connector":
                 self._source.stop()
@@ -192,11 +190,6 @@ class Trial:
                 source.snapshot(namespace, table)
             case _:
                 assert_never(remedy.action)
-
-    def _choose_compatibility(self) -> None:
-        for table in self._database.table_names():
-            for part in ("key", "value"):
-                self._set_compatibility(f"{self._topic(table)}-{part}", "BACKWARD")
 
     def _set_compatibility(self, subject: str, level: str) -> None:
         body = json.dumps({"compatibility": level}).encode()

@@ -142,14 +142,14 @@ class AvroConverter(ConfluentConverter):
             return declare_registered(schema, registered)
         return declare_avro(schema, connect=self.config[self.CONNECT_META_DATA])
 
-    def _compatible_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
+    def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         try:
-            return super()._compatible_writer(topic, schema)
+            return super()._compile_writer(topic, schema)
         except IncompatibleSchemaError as error:
             relaxed = with_optional_columns(schema)
             if relaxed == schema:
                 raise
-            writer = super()._compatible_writer(topic, relaxed)
+            writer = super()._compile_writer(topic, relaxed)
             log.warning(
                 "the registry accepts these rows only with optional columns", topic=topic, error=error.__cause__
             )

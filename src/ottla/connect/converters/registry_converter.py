@@ -11,7 +11,6 @@ from msgspec.structs import replace
 
 from ottla.connect.api import ConfigError, Converter, DataType, PermanentError, Setting, Type
 from ottla.connect.converters.changed_columns import describe_changed_columns, is_same_table
-from ottla.connect.converters.compatibility import has_default_level, unchecked
 from ottla.connect.converters.key_losses import KeyLoss
 from ottla.formats.avro_bytes import with_bytes_form
 from ottla.formats.contracts.enforcement import with_read_rules
@@ -24,7 +23,6 @@ from ottla.formats.registry_client import RegisteredSchema, RegistryClient, Regi
 from ottla.formats.serializer import SUBJECTS, Declared, SchemaSerializer, SerializerOptions, framed_writer
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.registered import schema_type, typed_reader
-from ottla.runtime.logging import get_logger
 from ottla.settings.errors import InvalidSettingsError
 
 _FULL_NAMES: Final = {"url": "schema.registry.url"}
@@ -36,8 +34,6 @@ LENGTH_PREFIXED_BYTES: Final = Setting(
     'Whether the schema `"bytes"` is read and written behind a length, as by Ottla 0.4.0 and earlier.',
     default=False,
 )
-_DENIED: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND, HTTPStatus.UNPROCESSABLE_ENTITY)
-_log = get_logger(__name__)
 
 
 class IncompatibleSchemaError(PermanentError):
@@ -46,7 +42,6 @@ class IncompatibleSchemaError(PermanentError):
     def __init__(self, problem: str, subject: str, *, follows_ddl: bool) -> None:
         remedy = f"if its consumers allow the change, run `ottla schema config {subject} --set NONE`"
         self.explanation = f"{problem}; {remedy}"
-        self.subject = subject
         self.follows_ddl = follows_ddl
         """Whether the subject's latest schema is an earlier one of the same captured table."""
         super().__init__(f"{self.explanation}, and restart the task. It resumes after its last commit")
@@ -135,26 +130,6 @@ class RegistryConverter(Converter):
         return SchemaReaders(lambda name: self._schemas.load(name, subject), self._compile_reader, self.kind)
 
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
-        try:
-            return self._compatible_writer(topic, schema)
-        except IncompatibleSchemaError as refusal:
-            try:
-                if not (refusal.follows_ddl and has_default_level(self._registry, refusal.subject)):
-                    raise
-                with unchecked(self._registry, refusal.subject):
-                    writer = self._compatible_writer(topic, schema)
-            except RegistryClientError as error:
-                if error.status not in _DENIED:
-                    raise
-                raise refusal from refusal.__cause__
-            _log.warning(
-                "registered a table's new schema, which is not backward compatible",
-                subject=refusal.subject,
-                error=refusal.__cause__,
-            )
-            return writer
-
-    def _compatible_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         schema, convert = self.prepare(schema)
         choice, declared = self._choice, self.declare(schema, None)
         subject = SUBJECTS[choice.subject_name](topic, self._part, declared.record)

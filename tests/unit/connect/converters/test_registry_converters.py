@@ -273,39 +273,6 @@ def test_change_events_stay_compatible_when_columns_become_required(
     assert round_trip({"id": 1, "a": "x"}, a=text) == {"id": 1, "a": "x"}
     assert round_trip({"id": 1, "a": "x", "b": "y"}, a=text, b=text) == {"id": 1, "a": "x", "b": "y"}
     assert "only with optional columns" in caplog.text
-    RegistryClient(url).ask("PUT", f"/config/{topic}-value", {"compatibility": "BACKWARD"})
     with pytest.raises(PermanentError, match=f"ottla schema config {topic}-value --set NONE") as raised:
         round_trip({"id": 1, "a": 5}, a=DataType("int32"))
     assert str(raised.value).startswith("the column a of shop.t has changed from STRING to INTEGER, ")
-
-
-@pytest.mark.parametrize("name", ["AvroConverter", "JsonSchemaConverter", "ProtobufConverter"])
-@pytest.mark.parametrize(
-    ("earlier_record", "record", "global_level", "is_accepted"),
-    [
-        ("shop.t.Value", "shop.t.Value", "BACKWARD", True),
-        ("shop.t.Key", "shop.t.Key", "BACKWARD", True),
-        ("shop.t.Value", "shop.t.Value", "FULL", False),
-        ("contracts.Order", "shop.t.Value", "BACKWARD", False),
-        ("contracts.Order", "contracts.Order", "BACKWARD", False),
-    ],
-)
-def test_only_the_subject_of_a_table_whose_level_nobody_has_chosen_follows_a_new_type(
-    url: str, name: str, *, earlier_record: str, record: str, global_level: str, is_accepted: bool
-) -> None:
-    topic = names.unique("shop")
-    both = converter(url, name)
-    both.to_bytes(topic, {"a": 1}, struct_of([("a", DataType("int32"))], name=earlier_record))
-    schema = struct_of([("a", DataType("string"))], name=record)
-    registry = RegistryClient(url)
-    registry.ask("PUT", "/config", {"compatibility": global_level})
-    try:
-        if is_accepted:
-            assert both.from_bytes(topic, both.to_bytes(topic, {"a": "01"}, schema))[0] == {"a": "01"}
-        else:
-            with pytest.raises(PermanentError, match="--set NONE"):
-                both.to_bytes(topic, {"a": "01"}, schema)
-    finally:
-        registry.ask("DELETE", "/config")
-    with pytest.raises(RegistryClientError, match="defaultToGlobal"):
-        registry.ask("GET", f"/config/{topic}-value")

@@ -162,9 +162,9 @@ EVENTS: Final = group(
     ),
     INCOMPATIBLE_SCHEMA_HANDLING_MODE := choice(
         "incompatible.schema.handling.mode",
-        "If the registry refuses a table's new schema: with `backfill` the other tables continue, and that one gets "
-        "its current rows once the schema is accepted. With `fail` the task stops, and no event is left out.",
-        *("backfill", "fail"),
+        "If the registry refuses a table's new schema: with `fail` the task stops, and no event is left out. With "
+        "`backfill` the other tables continue, and that one gets its current rows once the schema is accepted.",
+        *("fail", "backfill"),
     ),
     ADDED_COLUMN_HANDLING_MODE := choice(
         "added.column.handling.mode",
