@@ -161,6 +161,7 @@ nav:
           - Web console: operate/console.md
           - Health checks: operate/health.md
           - Prometheus and Grafana: operate/monitoring.md
+          - Full disks: operate/full-disks.md
           - Quotas: operate/quotas.md
       - Keep and move data:
           - Back up and restore: operate/backup.md

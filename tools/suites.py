@@ -71,6 +71,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/cluster/*": ("cli", "operations"),
     "tests/cluster/test_backup*.py": ("backup",),
     "tests/cluster/test_containers.py": SERVICES,
+    "tests/cluster/test_full_disks.py": ("connect", "sql"),
     "tests/cluster/test_start_brokers.py": ("registry",),
     "tests/cluster/test_story_with_lost_disk.py": SERVICES,
     "tests/connect/*": ("connect",),

@@ -279,7 +279,7 @@ class Cluster:
             return
         for reached in {end, follower.log.log_end_offset}:
             target = FetchTarget(
-                topic_id=leader.topic_id, topic=key.topic, partition=key.partition, fetch_offset=reached, max_bytes=0
+                topic_id=leader.topic_id, topic=key.topic, partition=key.partition, fetch_offset=reached, max_bytes=1
             )
             leader.record_fetch(target, follower_id, follower_id, self.clock.now_ms())
         follower.follow_high_watermark(leader.high_watermark)

@@ -56,6 +56,8 @@ class Storage:
         self.boots = 1
         self.full = False
         """True if there is no room for new files and longer ones."""
+        self.usable_bytes = DISK_BYTES // 2
+        """What the disk reports unless it is full. Writes do not change it."""
         self.changes = 0
         """The number of changes so far. A sync covers those before its beginning."""
 
@@ -294,7 +296,14 @@ class SimulatedDisk(Disk):
         return fd
 
     def usage(self, path: str) -> tuple[int, int]:
-        return DISK_BYTES, 0 if self.storage.full else DISK_BYTES // 2
+        return DISK_BYTES, 0 if self.storage.full else self.storage.usable_bytes
+
+    def path_size(self, path: str) -> int:
+        return self.storage.nodes[self._require(path)].seen.size  # type: ignore[union-attr]  # a file
+
+    def allocate(self, path: str, size: int) -> None:
+        """Refuse the reserve file, so that a full disk fails every write."""
+        raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP), path)
 
 
 class SimulatedKernelSync:

@@ -201,7 +201,18 @@ def lag(nemesis: Nemesis, machine: Machine) -> Mend:
     return _accept_again(links)
 
 
-TARGETED_FAULTS: dict[str, Fault] = {"lag": lag}
+def reserve(nemesis: Nemesis, machine: Machine) -> Mend:
+    """The disk has reached its reserve, or the floor of it."""
+    storage, usual = machine.storage, machine.storage.usable_bytes
+    storage.usable_bytes = nemesis.world.rng.choice((900, 100)) << 20
+
+    def mend() -> None:
+        storage.usable_bytes = usual
+
+    return mend
+
+
+TARGETED_FAULTS: dict[str, Fault] = {"lag": lag, "reserve": reserve}
 """Scenarios for particular bugs. A plan has them only if it names them, so they change no other seed."""
 
 

@@ -24,6 +24,7 @@ from ottla.broker.kraft.bootstrap import (
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.kraft.quorum_handlers import quorum_handlers
 from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.logs.disk_watch import DiskWatch
 from ottla.broker.metrics.endpoint import MetricsEndpoint
 from ottla.broker.metrics.sources import MetricSources
 from ottla.broker.server.authorization import Authorization
@@ -114,6 +115,9 @@ class ControllerNode:
         serve = partial(self._listeners.open_controllers, clock=self._clock)
         files = self._files = await open_metadata(self.config, incarnation, self._disk, self._rng, now_ms, serve=serve)
         files.store.on_directory_failed = self._directory_failed
+        disks = DiskWatch(files.store, self._clock)
+        disks.set_config(self.config)
+        disks.start(self._supervisor)
         driver = self._driver = make_raft_driver(
             self.config, files.identity, incarnation, (files.metadata_log, self._loader, self._clock, self._rng)
         )

@@ -13,7 +13,6 @@ next start checks the logs.
 """
 
 import asyncio
-import os
 import shutil
 from collections.abc import Awaitable, Callable
 from functools import cache, partial
@@ -37,8 +36,9 @@ from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.kraft.metadata_log import MetadataLog
 from ottla.broker.kraft.raft_driver import RaftDriver
 from ottla.broker.logs.cleaner import LogCleaner
-from ottla.broker.logs.directory_assignments import ReportDirectory, directory_assignments
+from ottla.broker.logs.directory_assignments import ReportDirectory, cordon, directory_assignments
 from ottla.broker.logs.directory_sync import DirectorySync
+from ottla.broker.logs.disk_watch import DiskWatch
 from ottla.broker.logs.housekeeping import Housekeeping
 from ottla.broker.logs.log_dir_moves import ReplicaMoves
 from ottla.broker.logs.missing_bucket import report_missing_bucket
@@ -345,7 +345,10 @@ class Node:
         quotas = QuotaEnforcement(self.config, self._listeners, self._clock, self._supervisor)
         loader.add_listener(quotas.on_image)
         self._dynamic.subscribe(self._listeners.set_config)
-        self._dynamic.subscribe(self._cordon)
+        self._dynamic.subscribe(partial(cordon, self._store, self._lifecycle.report_cordoned_dirs))
+        disks = DiskWatch(self._store, self._clock, self._disks_changed)
+        self._dynamic.subscribe(disks.set_config)
+        disks.start(self._supervisor)
         self._dynamic.subscribe(lambda current: self._throttles.set_config(current.replication))
 
     async def _load_logs(self, loader: MetadataLoader, now_ms: int) -> None:
@@ -520,16 +523,12 @@ class Node:
         elif all(other.failure is not None for other in self._store.directories):
             self._supervisor.fail(LogDirectoryFailed(directory.path, f"failed, and no other one is left: {error}"))
 
-    def _cordon(self, config: BrokerConfig) -> None:
-        """Apply the setting for directories that take no new partitions, here and at the controller."""
-        self._store.cordoned = frozenset(map(os.path.abspath, config.storage.cordoned_log_dirs))
-        self._lifecycle.report_cordoned_dirs(
-            [
-                directory.directory_id
-                for directory in self._store.directories
-                if directory.failure is None and directory.path in self._store.cordoned
-            ]
-        )
+    def _disks_changed(self, full: frozenset[Uuid]) -> None:
+        self._lifecycle.report_full_dirs(full)
+        if self.partitions.create_missing_logs() and self._started:
+            self._move_coordinators(self._client_image())
+        if self._fetchers is not None:
+            self._fetchers.report_room()
 
     def _previous_broker_epoch(self) -> int:
         """Return the epoch of the last process in the log directories, or -1 unless it has left all its data there."""
@@ -572,6 +571,7 @@ class Node:
             clock=self._clock,
             properties=lambda: self._dynamic.current.properties,
             report_directory=self._report_directory,
+            exempt_topics=config.storage.reserve_exempt_topics,
         )
 
     def _make_moves(self) -> ReplicaMoves:

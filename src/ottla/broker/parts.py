@@ -30,8 +30,9 @@ from ottla.metadata.image import ClusterImage, ResourceType
 from ottla.replication.fetch_session import FetchSessionCache
 from ottla.runtime.clock import Clock
 from ottla.runtime.supervisor import Supervisor
-from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories
+from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories, describe_disks
 from ottla.storage.log_store import LogStore
+from ottla.wire.disk_status import BrokerDisks
 
 if TYPE_CHECKING:
     from ottla.broker.coordinators.group.share_state import ShareGroupState
@@ -122,6 +123,9 @@ class Parts(Struct, frozen=True, kw_only=True, dict=True):
 
     async def describe_dirs(self) -> list[LogDirectoryDescription]:
         return await asyncio.to_thread(describe_directories, self.store)
+
+    def describe_disks(self) -> BrokerDisks:
+        return describe_disks(self.store)
 
 
 Build = Callable[[Parts], Handler]

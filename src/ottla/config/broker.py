@@ -95,6 +95,8 @@ class StorageConfig(Struct, frozen=True, kw_only=True):
     producer_id_expiration_check_interval_ms: int
     batch_decompression_bytes_max: int
     key_index_buffer_bytes: int
+    reserve_bytes: int
+    reserve_exempt_topics: tuple[str, ...]
     cordoned_log_dirs: tuple[str, ...]
     """Directories that get no new partitions (KIP-1066)."""
     moves_max: int
@@ -394,6 +396,8 @@ def _storage(read: _Reader) -> StorageConfig:
         producer_id_expiration_check_interval_ms=read["producer.id.expiration.check.interval.ms"],
         batch_decompression_bytes_max=read["ottla.batch.decompression.max.bytes"],
         key_index_buffer_bytes=read["ottla.key.index.buffer.bytes"],
+        reserve_bytes=read["ottla.disk.reserve.bytes"],
+        reserve_exempt_topics=read["ottla.disk.reserve.exempt.topics"],
         cordoned_log_dirs=_cordoned(read),
         moves_max=read["num.replica.alter.log.dirs.threads"] or len(read["log.dirs"] or read["log.dir"]),
         move_bytes_per_second_max=read["replica.alter.log.dirs.io.max.bytes.per.second"],

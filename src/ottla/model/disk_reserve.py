@@ -1,4 +1,4 @@
-"""The space that a broker keeps free on a disk, and the level at which it warns.
+"""The space that a broker keeps free on a disk, and the level at which it warns (docs/design/storage.md#the-reserve).
 
     usable bytes:  0 ------ floor ------ reserve ---- resume -------- warning ------------ total
 
@@ -31,7 +31,7 @@ class DiskLevels(NamedTuple):
 def disk_levels(total_bytes: int, reserve_bytes: int = AUTOMATIC) -> DiskLevels:
     """Return the levels of a file system. The automatic reserve is 5% of it, between 16 MiB and 1 GiB, but at most a
     quarter. The warning begins at 10%, or at twice the reserve."""
-    if reserve_bytes == AUTOMATIC:
+    if reserve_bytes == AUTOMATIC or not total_bytes:
         share = min(max(total_bytes // 20, RESERVE_BYTES_MIN), RESERVE_BYTES_MAX)
         reserve_bytes = min(share, total_bytes // 4)
     return DiskLevels(

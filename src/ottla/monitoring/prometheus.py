@@ -183,6 +183,20 @@ CLUSTER_ALERTS: Final = (
         "{{ $labels.path }} on node {{ $labels.node_id }} has {{ $value | humanizePercentage }} free.",
     ),
     Alert(
+        "DiskFillingUp",
+        "warning",
+        "ottla_log_directory_seconds_to_full < 86400 and ottla_log_directory_full == 0 "
+        "and ottla_log_directory_usable_bytes < ottla_log_directory_warning_bytes",
+        "{{ $labels.path }} on node {{ $labels.node_id }} will be full in {{ $value | humanizeDuration }}.",
+    ),
+    Alert(
+        "DiskFull",
+        "critical",
+        "ottla_log_directory_full > 0",
+        "{{ $labels.path }} on node {{ $labels.node_id }} is at its reserve, and takes no records from producers.",
+        is_immediate=True,
+    ),
+    Alert(
         "TieredStorageFailing",
         "warning",
         "ottla_tiering_failing_partitions > 0",

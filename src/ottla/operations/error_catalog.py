@@ -229,8 +229,8 @@ MEANINGS: Final = {
         "fix the part that failed, and retry the request.",
     ),
     ErrorCode.KAFKA_STORAGE_ERROR: Explanation(
-        "the broker could not read or write the partition's files",
-        "check the broker's log and disks: a log directory may be full or failing; `ottla cluster logdirs` lists them. "
+        "the broker could not read or write the partition's files, or a disk is full",
+        "`ottla cluster health` names the log directories that are full or have failed. "
         "For a tiered topic, the bucket may be failing, or the broker may lack ottla.remote.storage.url.",
     ),
     ErrorCode.LOG_DIR_NOT_FOUND: Explanation(

@@ -1,29 +1,34 @@
 """The checks of a running cluster, for `cluster health`, `doctor` and the console."""
 
 import time
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import suppress
 from typing import TYPE_CHECKING, Final
 
 from ottla.metadata.features import FRESH_METADATA_VERSION
 from ottla.model.counts import count_text
+from ottla.model.disk_reserve import disk_levels
 from ottla.operations.findings import TOO_OLD, not_checked, ok, problem, shown_names, warning
 from ottla.operations.rows import ClusterHealth, ClusterInfo, GroupRow, HealthRow
 
 if TYPE_CHECKING:
-    from ottla.client import Admin, KafkaError, TopicMetadata
+    from ottla.client import Admin, KafkaError, LogDirDescription, TopicMetadata
     from ottla.model import TopicPartition
     from ottla.operations.cluster import Addresses
+    from ottla.wire.disk_status import DiskStatus
 
 FUTURE_MS: Final = 5 * 60_000
 PLAUSIBLE_MS: Final = 978_307_200_000
 """The year 2001. An earlier timestamp is probably in seconds instead of milliseconds."""
-DISK_FREE_MIN: Final = 0.05
 TRANSACTION_AGE_MS: Final = 15 * 60_000
 REACH: Final = "check that the broker is running and reachable."
 PERMIT: Final = "run the check as a user with Describe and DescribeConfigs on the cluster and its topics."
 SPREAD: Final = "`ottla partition balance` balances replicas and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
+DIRECTORIES: Final = "log directories"
+MAKE_ROOM: Final = "delete a topic or its records, lower retention.ms, or enlarge the disk."
+_UNIT_SECONDS: Final = {"day": 86_400, "hour": 3600, "minute": 60}
+_SECONDS_SHOWN_MAX: Final = 365 * _UNIT_SECONDS["day"]
 STUCK_STATES: Final = frozenset(("PreparingRebalance", "CompletingRebalance", "Assigning", "Reconciling"))
 
 
@@ -49,7 +54,7 @@ async def judge_cluster(admin: "Admin", connection: "Addresses | None", *, deep:
     topics = await admin.list_topics(internal=True)
     rows += [*_brokers(info), *_partitions(topics, len(info.brokers)), *_racks(info, topics)]
     silent: set[int] = set()
-    rows += await _guarded("log directories", lambda: _directories(admin, silent))
+    rows += await _guarded(DIRECTORIES, lambda: _directories(admin, silent))
     if deep:
         # A question to the leader of a partition is repeated for half a minute if it does not answer.
         answering = [_without_leaders(topic, silent) for topic in topics]
@@ -163,7 +168,7 @@ def _partitions(topics: "Sequence[TopicMetadata]", brokers: int) -> list[HealthR
         rows.append(problem("partitions", f"{len(leaderless)} without a leader: {shown_names(leaderless)}", fix))
     if behind:
         who = shown_names(sorted(missing))
-        fix = f"these brokers are down, slow, or have an offline log directory: {who}; check their logs."
+        fix = f"these brokers are down, slow, or have a full or offline log directory: {who}; check their logs."
         rows.append(problem("partitions", f"{len(behind)} under-replicated: {shown_names(behind)}", fix))
     if not rows:
         rows.append(ok("partitions", f"all {total} have a leader and a full ISR"))
@@ -199,10 +204,10 @@ def _racks(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthR
 
 async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
     """Look at the disks. Add the brokers that do not answer to ``silent``."""
-    from ottla.operations.cluster import log_directories
+    from ottla.client import KafkaError
 
-    size = 0
-    directories, errors = await log_directories(admin)
+    answers = await admin.describe_log_dirs(brokers=None)
+    errors = {node_id: answer for node_id, answer in answers.items() if isinstance(answer, KafkaError)}
     silent.update(node_id for node_id, error in errors.items() if not _is_denied(error))
     if errors and not silent:
         raise next(iter(errors.values()))
@@ -210,23 +215,75 @@ async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
         problem("brokers", f"{node_id} does not respond: {errors[node_id].message}", REACH)
         for node_id in sorted(silent)
     ]
+    brokers = {node_id: answer for node_id, answer in answers.items() if not isinstance(answer, KafkaError)}
+    for node_id, directories in brokers.items():
+        rows += check_disks(node_id, directories)
+    described = [directory for directories in brokers.values() for directory in directories]
+    size = sum(replica.size for directory in described for replica in directory.replicas.values())
+    return rows or [ok(DIRECTORIES, f"all {len(described)} online, {size:,} bytes")]
+
+
+def check_disks(node_id: int, directories: "Sequence[LogDirDescription]") -> Iterator[HealthRow]:
+    """Yield a row for each directory of a broker that is offline, full or nearly full."""
     for directory in directories:
-        size += directory.size
-        where = f"{directory.directory} of broker {directory.broker}"
+        where = f"{directory.path} of broker {node_id}"
         if directory.error is not None:
-            rows.append(
-                problem(
-                    "log directories", f"{where} is offline: {directory.error}", "check the disk and the broker's log."
-                )
-            )
-        elif (
-            directory.total_bytes
-            and directory.usable_bytes is not None
-            and directory.usable_bytes < directory.total_bytes * DISK_FREE_MIN
-        ):
-            fix = "free disk space, add a log directory, or lower retention.ms and retention.bytes."
-            rows.append(problem("log directories", f"the disk of {where} is nearly full", fix))
-    return rows or [ok("log directories", f"all {len(directories)} online, {size:,} bytes")]
+            yield problem(DIRECTORIES, f"{where} is offline: {directory.error}", "check the disk and the broker's log.")
+        elif directory.disk is not None:
+            yield from _check_reserve(where, directory.disk, f"{_largest_topic(directory)}{MAKE_ROOM}")
+        elif directory.total_bytes > 0 and directory.usable_bytes >= 0:
+            yield from _check_without_reserve(where, directory)
+    metadata = directories[0].metadata_disk if directories else None
+    # On a disk that it shares with a log directory, it needs no finding of its own.
+    if metadata is not None and all(directory.total_bytes != metadata.total_bytes for directory in directories):
+        fix = "free space on that disk: the node stops when it cannot write its metadata log."
+        yield from _check_reserve(f"{metadata.path} of broker {node_id}", metadata, fix)
+
+
+def _check_reserve(where: str, disk: "DiskStatus", fix: str) -> Iterator[HealthRow]:
+    free = f"{_size_text(disk.usable_bytes)} free"
+    if disk.is_full:
+        finding = f"the disk of {where} is full: {free}, and it needs {_size_text(disk.resume_bytes)}"
+        yield problem(DIRECTORIES, finding, fix)
+    elif disk.usable_bytes < disk.warning_bytes:
+        reserve = f"the reserve of {_size_text(disk.reserve_bytes)}"
+        if disk.seconds_left is None or disk.seconds_left > _SECONDS_SHOWN_MAX:
+            outlook = f"not growing towards {reserve}"
+        else:
+            outlook = f"about {_rough_duration(disk.seconds_left)} left until {reserve}"
+        yield warning(DIRECTORIES, f"the disk of {where} is nearly full: {free}, {outlook}", fix)
+
+
+def _check_without_reserve(where: str, directory: "LogDirDescription") -> Iterator[HealthRow]:
+    """Apply the default levels to Apache Kafka or an earlier release, which write until the disk is completely full."""
+    levels = disk_levels(directory.total_bytes)
+    if directory.usable_bytes < levels.warning:
+        finding = f"the disk of {where} is nearly full: {_size_text(directory.usable_bytes)} free"
+        row = problem if directory.usable_bytes < levels.reserve else warning
+        yield row(DIRECTORIES, finding, f"{_largest_topic(directory)}{MAKE_ROOM}")
+
+
+def _largest_topic(directory: "LogDirDescription") -> str:
+    sizes: dict[str, int] = {}
+    for partition, replica in directory.replicas.items():
+        sizes[partition.topic] = sizes.get(partition.topic, 0) + replica.size
+    if not sizes:
+        return ""
+    largest = max(sizes, key=sizes.__getitem__)
+    return f"its largest topic is {largest} ({_size_text(sizes[largest])}); "
+
+
+def _rough_duration(seconds: int) -> str:
+    for unit, unit_seconds in _UNIT_SECONDS.items():
+        if seconds >= 2 * unit_seconds:
+            return count_text(seconds // unit_seconds, unit)
+    return count_text(seconds, "second")
+
+
+def _size_text(size: int) -> str:
+    from ottla.operations.changes.units import binary_size_text
+
+    return binary_size_text(size)
 
 
 async def _leaders(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list[HealthRow]:

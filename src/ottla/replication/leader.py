@@ -11,6 +11,9 @@ Under constant load the high watermark has moved on by the time of each fetch, s
 reach it. So it waits briefly for a replica that is one round trip behind (the *join wait*). Apache Kafka waits up to
 ``replica.lag.time.max.ms`` for any replica that was caught up within that time (docs/design/replication.md#followers).
 
+A follower whose disk is full leaves the ISR with the next records, without the wait of the lag time, and stays out. But
+if fewer than ``min.insync.replicas`` members have room, it is *needed*: it stays or joins, and producers are refused.
+
 With a single replica the high watermark is the end of the log.
 
 Replicas are node ids. ``eligible(node_id, broker_epoch)`` returns True if a broker may join: it is registered with that
@@ -174,6 +177,7 @@ class LeaderLedger:
         "_pending",
         "_retention_delayed_ms",
         "_state",
+        "_without_room",
         "high_watermark",
         "isr",
         "leader_epoch",
@@ -210,6 +214,7 @@ class LeaderLedger:
         self._state = state
         self._pending: IsrChange | None = None
         self._followers: dict[int, FollowerState] = {}
+        self._without_room: set[int] = set()
         self._retention_delayed_ms: int | None = None
         """The time since which local retention waits for a follower."""
         self._adopt(state, now_ms, new_leader_epoch=True)
@@ -256,6 +261,12 @@ class LeaderLedger:
     @property
     def is_under_min_isr(self) -> bool:
         return len(self._isr) < self.effective_min_insync_replicas
+
+    def needed_without_room(self) -> tuple[int, ...]:
+        """Return the in-sync followers whose disks are full, if too few members are left without them."""
+        if not self._without_room or self._has_enough_with_room():
+            return ()
+        return tuple(sorted(self._without_room & self._isr))
 
     def is_replicated(self, log_end_offset: int) -> bool:
         """Return True if all replicas are in the ISR, have all records, and no change of the ISR is pending.
@@ -323,8 +334,12 @@ class LeaderLedger:
         *,
         log_start_offset: int = UNKNOWN_OFFSET,
         broker_epoch: int = NO_BROKER_EPOCH,
+        has_room: bool = True,
+        leader_has_room: bool = True,
     ) -> FetchFacts:
         """Record a fetch of a follower, which has all records below ``fetch_offset``.
+
+        A leader without room takes no records, so it keeps the followers that have none either.
 
         Raises ``KafkaError``: UNKNOWN_LEADER_EPOCH if the node is not a known replica, NOT_LEADER_OR_FOLLOWER if the
         broker has registered again since.
@@ -343,13 +358,24 @@ class LeaderLedger:
             )
         if broker_epoch > NO_BROKER_EPOCH:
             follower.broker_epoch = broker_epoch
+        if has_room:
+            self._without_room.discard(replica_id)
+        else:
+            self._without_room.add(replica_id)
+        previous_offset = follower.log_end_offset
         join_wait_ms = None
         if replica_id not in self._maximal_isr:
             join_wait_ms = self._update_join_wait(replica_id, follower, fetch_offset, now_ms)
-        moved = follower.log_end_offset != fetch_offset
+        moved = previous_offset != fetch_offset
         follower.record_fetch(fetch_offset, log_start_offset, self._log_end_offset, now_ms)
         follower.last_fetch_high_watermark = self.high_watermark
-        isr_change = self._propose_expansion(replica_id, follower)
+        if has_room or not (leader_has_room and self._has_enough_with_room()):
+            isr_change = self._propose_expansion(replica_id, follower)
+        elif fetch_offset >= self._log_end_offset and previous_offset in (UNKNOWN_OFFSET, fetch_offset):
+            # In an idle partition, a full follower takes no space and delays no producer.
+            isr_change = None
+        else:
+            isr_change = self._propose_without(replica_id)
         return FetchFacts(self._advance() if moved or isr_change else None, isr_change, join_wait_ms)
 
     def record_idle_fetch(self, replica_id: int, fetch_ms: int) -> None:
@@ -474,6 +500,9 @@ class LeaderLedger:
         self.high_watermark = target
         return target
 
+    def _has_enough_with_room(self) -> bool:
+        return len(self._isr - self._without_room) >= self.effective_min_insync_replicas
+
     def _is_waited_for(self, node_id: int, follower: FollowerState) -> bool:
         return node_id in self._maximal_isr or follower.join_wait_end_ms is not None
 
@@ -487,7 +516,11 @@ class LeaderLedger:
         if now_ms < follower.join_backoff_end_ms or not follower.keeps_pace(fetch_offset, now_ms):
             return None
         could_be_proposed = self._pending is None and self.end_is_known
-        if not could_be_proposed or not self._eligible(replica_id, follower.broker_epoch):
+        if (
+            not could_be_proposed
+            or replica_id in self._without_room
+            or not self._eligible(replica_id, follower.broker_epoch)
+        ):
             return None
         wait_ms = JOIN_WAIT_ROUND_TRIPS * (now_ms - follower.last_fetch_ms) + JOIN_WAIT_MARGIN_MS
         follower.join_wait_end_ms = now_ms + wait_ms
@@ -503,6 +536,11 @@ class LeaderLedger:
         if not self._eligible(replica_id, follower.broker_epoch):
             return None
         return self._propose((*self._state.isr, replica_id))
+
+    def _propose_without(self, replica_id: int) -> IsrChange | None:
+        if self._pending is not None or replica_id not in self._isr:
+            return None
+        return self._propose(node_id for node_id in self._state.isr if node_id != replica_id)
 
     def _propose(self, isr: Iterable[int]) -> IsrChange:
         members = tuple(isr)

@@ -9,15 +9,23 @@ import fcntl
 import mmap
 import os
 import shutil
-from collections.abc import Iterable
+import sys
+from collections.abc import Callable, Iterable
+from functools import partial
 from threading import Lock
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
 
+from ottla.model.disk_reserve import AUTOMATIC, disk_levels
 from ottla.runtime.boot import boot_id
 from ottla.runtime.fsync import sync_directory, sync_fully
+from ottla.storage.errors import NO_SPACE
 from ottla.storage.flush.aio_fsync import KernelSync
 
 Bytes: TypeAlias = bytes | bytearray | memoryview
+T = TypeVar("T")
+
+RELEASES_MAX: Final = 3
+"""For one call. Another program may take the released space first, and no release helps if inodes are lacking."""
 
 _locked: Final[dict[int, os.stat_result]] = {}
 """The files that this process has locked, by descriptor. Some descriptors may have been closed since."""
@@ -32,10 +40,20 @@ class FileEntry(NamedTuple):
     size: int
 
 
-class Disk:
-    """The real file system."""
+class HeldSpace(Protocol):
+    """Space that is held for calls that find the disk full."""
 
-    __slots__ = ()
+    def release(self, device: int, size: int, /) -> bool:
+        """Free ``size`` bytes or more on a file system. Return False if none were freed."""
+        ...
+
+
+class Disk:
+    """The real file system. A call that finds it full is repeated with space from ``reserves``."""
+
+    reserves: tuple[HeldSpace, ...] = ()
+    reserve_bytes = AUTOMATIC
+    """``ottla.disk.reserve.bytes``."""
 
     def boot_id(self) -> str:
         return boot_id()
@@ -49,20 +67,49 @@ class Disk:
 
     def open(self, path: str, *, create: bool = False, writable: bool = True) -> int:
         flags = (os.O_RDWR if writable else os.O_RDONLY) | os.O_CLOEXEC
-        return os.open(path, flags | os.O_CREAT if create else flags, 0o644)
+        if not create:
+            return os.open(path, flags)
+        return self._add_name(path, partial(os.open, path, flags | os.O_CREAT, 0o644))
 
     def close(self, fd: int) -> None:
         os.close(fd)
 
     def write(self, fd: int, data: Bytes, position: int) -> None:
         """Write all of ``data``, with several system calls if needed. After an error any part may be in the file."""
-        written = os.pwrite(fd, data, position)
         size = data.nbytes if isinstance(data, memoryview) else len(data)
-        while written < size:
-            more = os.pwrite(fd, memoryview(data).cast("B")[written:], position + written)
-            if more <= 0:
-                raise OSError(errno.EIO, "write made no progress")
-            written += more
+        try:
+            written = os.pwrite(fd, data, position)
+            if written < size:
+                _write_all(fd, memoryview(data).cast("B")[written:], position + written)
+        except OSError as error:
+            self._repeat_with_space(error, fd, size, partial(_write_all, fd, memoryview(data).cast("B"), position))
+
+    def _repeat_with_space(self, error: OSError, place: int | str, size: int, call: Callable[[], T]) -> T:
+        """Repeat a call that has failed with ``error`` at a descriptor or path, if a reserve has space for it."""
+        for _ in range(RELEASES_MAX):
+            if error.errno not in NO_SPACE:
+                break
+            if not any(reserve.release(self.device(place), size) for reserve in self.reserves):
+                break
+            try:
+                return call()
+            except OSError as again:
+                error = again
+        raise error
+
+    def allocate(self, path: str, size: int) -> None:
+        """Create or resize a file that only occupies ``size`` bytes of the disk."""
+        fd = os.open(path, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o644)
+        try:
+            present = os.fstat(fd).st_size
+            if size <= present:
+                os.ftruncate(fd, size)
+            elif hasattr(os, "posix_fallocate"):
+                os.posix_fallocate(fd, present, size - present)
+            else:
+                _write_all(fd, memoryview(bytes(size - present)), present)
+        finally:
+            os.close(fd)
 
     def read(self, fd: int, size: int, position: int) -> bytes:
         """Read ``size`` bytes. Return fewer only at the end of the file."""
@@ -85,6 +132,13 @@ class Disk:
 
     def size(self, fd: int) -> int:
         return os.fstat(fd).st_size
+
+    def path_size(self, path: str) -> int:
+        return os.stat(path).st_size
+
+    def device(self, place: int | str) -> int:
+        """Return the number of the file system of a descriptor or path."""
+        return os.stat(place).st_dev
 
     def modified_ms(self, path: str) -> int:
         return os.stat(path).st_mtime_ns // 1_000_000
@@ -122,13 +176,19 @@ class Disk:
 
     def rename(self, source: str, target: str) -> None:
         """Rename atomically; an existing ``target`` is replaced. The new name is durable after ``sync_directory``."""
-        os.rename(source, target)
+        self._add_name(target, partial(os.rename, source, target))
+
+    def _add_name(self, path: str, call: Callable[[], T]) -> T:
+        try:
+            return call()
+        except OSError as error:
+            return self._repeat_with_space(error, os.path.dirname(path), 0, call)
 
     def unlink(self, path: str) -> None:
         os.unlink(path)
 
     def make_directory(self, path: str) -> None:
-        os.mkdir(path)
+        self._add_name(path, partial(os.mkdir, path))
 
     def make_directories(self, path: str) -> list[str]:
         """Create a directory and its parents, if they do not exist. Return the directories that have a new name.
@@ -215,6 +275,12 @@ class Disk:
 
     # Made of the methods above ---------------------------------------------------------------------------------------
 
+    def spare_bytes(self, path: str) -> int:
+        """Return the bytes that work which can wait may take: those above the floor of the reserve."""
+        total, usable = self.usage(path)
+        # Some network file systems report no size at all.
+        return usable - disk_levels(total, self.reserve_bytes).floor if total else sys.maxsize
+
     def read_file(self, path: str) -> bytes:
         fd = self.open(path, writable=False)
         try:
@@ -266,8 +332,6 @@ class Disk:
 class UnsyncedDisk(Disk):
     """A disk that syncs nothing: for files that are temporary, or that are all synced together afterwards."""
 
-    __slots__ = ()
-
     def sync_data(self, fd: int) -> None: ...
 
     def sync(self, fd: int) -> None: ...
@@ -275,6 +339,15 @@ class UnsyncedDisk(Disk):
     def sync_directory(self, path: str) -> None: ...
 
     def kernel_sync(self) -> None: ...
+
+
+def _write_all(fd: int, data: memoryview, position: int) -> None:
+    while data:
+        written = os.pwrite(fd, data, position)
+        if written <= 0:
+            raise OSError(errno.EIO, "write made no progress")
+        data = data[written:]
+        position += written
 
 
 def _has_locked(path: str) -> bool:

@@ -43,5 +43,10 @@ class UnfinishedRestore(LogDirectoryError):
     """A restore from a backup is still writing the directory, or was killed."""
 
 
+def lacks_space(error: BaseException) -> bool:
+    """Return True if a full disk is the error or its cause."""
+    return any(isinstance(found, OSError) and found.errno in NO_SPACE for found in (error, error.__cause__))
+
+
 def storage_error(message: str) -> KafkaError:
     return KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, message)

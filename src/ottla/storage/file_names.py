@@ -37,6 +37,8 @@ CLEANER_CHECKPOINT: Final = "cleaner-offset-checkpoint"
 META_PROPERTIES: Final = "meta.properties"
 CLEAN_SHUTDOWN: Final = ".kafka_cleanshutdown"
 RUNNING: Final = ".ottla_running"
+RESERVE: Final = ".ottla_reserve"
+"""Holds space for a completely full disk (``directories/reserve``). Apache Kafka ignores it."""
 FORMAT_2: Final = ".ottla_format_2"
 SQL_STATE: Final = "sql-state"
 """The SQL server's state under `ottla start`. It is inside the directory of the metadata log: Apache Kafka ignores

@@ -11,10 +11,12 @@ damaged, or its topic id cannot be read, only that partition goes offline, and i
 and ``future_logs`` moves replicas between directories.
 """
 
+import errno
 import os
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import suppress
 from pathlib import Path
 from random import Random, SystemRandom
 from typing import TYPE_CHECKING, Final, Self
@@ -29,7 +31,7 @@ from ottla.storage.directories.log_directory import LogDirectory
 from ottla.storage.directories.log_removal import LogRemoval
 from ottla.storage.directories.log_table import LogTable
 from ottla.storage.disk import Disk
-from ottla.storage.errors import SHORTAGES, CorruptLogError, LogDirectoryError, storage_error
+from ottla.storage.errors import NO_SPACE, SHORTAGES, CorruptLogError, LogDirectoryError, storage_error
 from ottla.storage.file_names import (
     CLUSTER_METADATA,
     DELETE_DIRECTORY_SUFFIX,
@@ -48,6 +50,8 @@ _log = get_logger("ottla.storage.store")
 
 FILE_DELETE_DELAY_MS_DEFAULT: Final = 60_000
 KEY_INDEX_BUFFER_BYTES_DEFAULT: Final = 32 << 20
+NEW_LOG_BYTES: Final = 16 << 10
+"""The blocks of a directory and its small files."""
 SERIAL_CLOSES_MAX: Final = 256
 """A clean close syncs several files of each log. More logs than this are closed in threads, so that the file system can
 commit their syncs together."""
@@ -83,6 +87,7 @@ class LogStore:
         self._removal = LogRemoval(self._held, self._checkpoints, rng, self.fail_directory)
         self.disk = disk
         self.directories = self._held.directories
+        self.reserves = {directory.path: directory.reserve for directory in directories}
         self.metadata_directory = metadata_directory
         """The directory of the metadata log, if one is configured. It may also be one of ``directories``."""
         self.logs = self._held.logs
@@ -326,7 +331,7 @@ class LogStore:
         """Create the log of a new partition, or return the log that exists.
 
         The new log goes to the directory that the operator chose, else to ``directory_id``, else to the online
-        directory with the fewest logs. It is durable after its first flush.
+        directory with room and the fewest logs. It is durable after its first flush.
 
         Raises ``KafkaError(KAFKA_STORAGE_ERROR)`` if the partition is offline, if its log has another topic id, if no
         directory is online, or if the disk reports an error.
@@ -339,11 +344,18 @@ class LogStore:
             raise offline
         directory = self._directory_for(topic_partition, directory_id)
         path = os.path.join(directory.path, str(topic_partition))
+        directory.reserve.record_write(NEW_LOG_BYTES)
         try:
+            if directory.reserve.space.is_exhausted:
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
             self.disk.make_directory(path)
             write_topic_id(self.disk, path, topic_id, durable=False)
             log = Log.open(path, topic_partition, config, disk=self.disk, now_ms=now_ms)
         except OSError as error:
+            if error.errno in NO_SPACE:
+                # The next attempt makes the directory again.
+                with suppress(OSError):
+                    self.disk.remove_tree(path)
             raise storage_error(f"{topic_partition} could not be created in {directory.path}: {error}") from error
         log.topic_id = topic_id
         log.note_created(os.path.join(path, PARTITION_METADATA))
@@ -377,7 +389,7 @@ class LogStore:
         if len(candidates) == 1:
             return candidates[0]
         counts = Counter(log.log_directory for log in self.logs.values())
-        return min(candidates, key=lambda directory: counts[directory.path])
+        return min(candidates, key=lambda directory: (directory.reserve.space.is_full, counts[directory.path]))
 
     def update_key_index(self, log: Log) -> None:
         """Open the key index of a serving log, or delete it, as the log's configuration says."""
@@ -439,6 +451,9 @@ class LogStore:
         if log.failure is not None or self.logs.get(log.topic_partition) is not log:
             return 0
         try:
+            if log.log_start_offset == log.log_end_offset and self.reserves[log.log_directory].space.is_full:
+                # Deleted records stay in the active segment until it rolls, and no producer can make it roll now.
+                log.roll(now_ms)
             return log.retain(now_ms, high_watermark)
         except OSError as error:
             if error.errno not in SHORTAGES:
@@ -555,6 +570,10 @@ class LogStore:
         """Return the directory of ``log.dirs`` with this path, or None."""
         return next((directory for directory in self.directories if directory.path == path), None)
 
+    def all_online(self) -> list[LogDirectory]:
+        """Return the online log directories, and that of the metadata log."""
+        return self._held.with_metadata(self._held.online())
+
     @property
     def offline_directories(self) -> dict[str, OSError]:
         return {directory.path: directory.failure for directory in self.directories if directory.failure is not None}
@@ -566,6 +585,8 @@ class LogStore:
 
         A clean close flushes the logs, writes the checkpoints and then the mark of a clean shutdown.
         """
+        for directory in self.all_online():
+            directory.reserve.begin_stop()
         for directory in self.directories:
             # A directory with a log that could not be opened gets no mark: the next start has to check that log.
             directory_clean = clean and directory.failure is None and directory not in self._held.offline_in.values()

@@ -11,6 +11,7 @@ record and a seed, a directory as a machine could find it after a power cut at t
 This is stricter than most file systems: syncing a new file does not make its name durable.
 """
 
+import errno
 import os
 from collections.abc import Callable
 from dataclasses import dataclass, field
@@ -165,6 +166,10 @@ class RecordingDisk(Disk):
 
     def kernel_sync(self) -> None:
         """Return ``None`` instead of a queue of the kernel, so that every sync is a call of this disk."""
+
+    def allocate(self, path: str, size: int) -> None:
+        """Refuse the reserve file, which has no content that a power cut could lose."""
+        raise OSError(errno.EOPNOTSUPP, os.strerror(errno.EOPNOTSUPP), path)
 
     def note(self, what: object) -> None:
         """Add a mark to the record, for example an acknowledgement."""

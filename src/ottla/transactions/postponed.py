@@ -31,6 +31,9 @@ class PostponedBatches:
         self._producers_max = producers_max
         self._batches: OrderedDict[tuple[TopicPartition, int, int], _Postponed] = OrderedDict()
 
+    def __len__(self) -> int:
+        return len(self._batches)
+
     def record(self, partition: TopicPartition, header: BatchHeader) -> None:
         """Record that a batch was refused with a retriable error."""
         key = (partition, header.producer_id, header.producer_epoch)

@@ -352,7 +352,9 @@ def test_partitions() -> None:
     cluster.topics = [topic("orders", partition(0, 1, (1, 2, 3), (1, 3)))]
     check, text = found(cluster)
     assert check == "error partitions"
-    assert "1 under-replicated: orders-0 | these brokers are down, slow, or have an offline log directory: 2;" in text
+    assert (
+        "under-replicated: orders-0 | these brokers are down, slow, or have a full or offline log directory: 2;" in text
+    )
     cluster.topics = [topic("orders", partition(0, 1, (1,), (1,)))]
     cluster.min_isr = 1
     assert found(cluster)[0] == "warning replication"

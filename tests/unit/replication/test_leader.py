@@ -312,3 +312,27 @@ def test_local_retention_waits_one_lag_time_for_a_live_follower() -> None:
     assert limits == [3, 3, 8, 3]
     live.remove(2)
     assert leader.limit_local_retention(8, LAG + 3) == 8
+
+
+def test_a_full_follower_leaves_with_the_next_records_and_stays_out() -> None:
+    leader = ledger(min_insync_replicas=2)
+    assert leader.record_fetch(3, 10, 1, has_room=False).isr_change is None
+    assert leader.needed_without_room() == ()
+    leader.record_append(20)
+    assert leader.record_fetch(3, 10, 2, has_room=False, leader_has_room=False).isr_change is None
+    change = leader.record_fetch(3, 20, 3, has_room=False).isr_change
+    assert change is not None
+    assert change.isr == (1, 2)
+    leader.apply_partition_state(state((1, 2), partition_epoch=2), 20, 4)
+    assert leader.record_fetch(3, 20, 5, has_room=False).isr_change is None
+    assert leader.record_fetch(3, 20, 6).isr_change is not None
+
+
+def test_full_followers_stay_or_join_if_the_minimum_needs_them() -> None:
+    leader = ledger((1,), min_insync_replicas=2)
+    assert leader.record_fetch(2, 10, 1, has_room=False).isr_change is not None
+    leader.apply_partition_state(state((1, 2), partition_epoch=2), 20, 2)
+    assert leader.record_fetch(2, 20, 3, has_room=False).isr_change is None
+    assert leader.needed_without_room() == (2,)
+    leader.record_fetch(2, 20, 4)
+    assert leader.needed_without_room() == ()

@@ -153,6 +153,7 @@ class BrokerLifecycle:
         self._loader = loader
         self._offline_dirs: tuple[Uuid, ...] = ()
         self._cordoned_dirs: tuple[Uuid, ...] = ()
+        self._full_dirs: frozenset[Uuid] = frozenset()
         self._beat_now = asyncio.Event()
         self._shutting_down = False
         self._trouble = ""
@@ -188,6 +189,11 @@ class BrokerLifecycle:
         if self._cordoned_dirs != tuple(directories):
             self._cordoned_dirs = tuple(directories)
             self._beat_now.set()
+
+    def report_full_dirs(self, directories: frozenset[Uuid]) -> None:
+        """Report to the controller at once that only the disks of these directories are full."""
+        self._full_dirs = directories
+        self._beat_now.set()
 
     async def shut_down(self) -> bool:
         """Hand over all leaderships. Return True if the controller allowed the shutdown in time."""
@@ -268,6 +274,7 @@ class BrokerLifecycle:
                 want_shut_down=want_shut_down,
                 offline_log_dirs=self._offline_dirs,
                 cordoned_log_dirs=self._cordoned_dirs,
+                full_dirs=self._full_dirs,
             )
         )
         self.fenced = reply.is_fenced

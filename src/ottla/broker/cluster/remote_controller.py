@@ -23,6 +23,7 @@ from ottla.net.peer import Peer, PeerLost
 from ottla.storage.file_names import CLUSTER_METADATA
 from ottla.wire.apis import ApiKey
 from ottla.wire.codec import Message
+from ottla.wire.disk_status import full_directories_field
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages import (
     alter_partition_request,
@@ -120,6 +121,7 @@ class RemoteController:
             want_shut_down=heartbeat.want_shut_down,
             offline_log_dirs=list(heartbeat.offline_log_dirs),
             cordoned_log_dirs=None if cordoned is None else list(cordoned),
+            unknown_tagged_fields=full_directories_field(sorted(heartbeat.full_dirs)),
         )
         response = await self._beat(ApiKey.BROKER_HEARTBEAT, request)
         return HeartbeatReply(

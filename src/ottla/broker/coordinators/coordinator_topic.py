@@ -14,6 +14,7 @@ from msgspec import Struct
 
 from ottla.broker.coordinators.machine_driver import DrivenPartition, DriverState, MachineDriver
 from ottla.metadata.image import ClusterImage, TopicImage
+from ottla.model import TopicPartition
 from ottla.model.partitioning import partition_for
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
@@ -34,6 +35,8 @@ class LedPartitions(Protocol):
     """The partitions of this broker."""
 
     def get(self, topic: str, partition: int, /) -> DrivenPartition: ...
+
+    def lacked_space(self, key: TopicPartition, /) -> bool: ...
 
 
 class Coordinators(Protocol[DriverT]):
@@ -83,6 +86,8 @@ class CoordinatorTopic(Generic[DriverT]):
         self._keeps_machines = keeps_machines
         self._image = ClusterImage()
         self._topic: TopicImage | None = None
+        self._lacks_log = False
+        """True if a log could not be created on a full disk. It may exist by the next image."""
         self._led: dict[int, Led[DriverT]] = {}
         self._creation: asyncio.Task[None] | None = None
 
@@ -160,7 +165,7 @@ class CoordinatorTopic(Generic[DriverT]):
         self._image = image
         topic = image.topics.get(self.name)
         known = self._topic
-        if topic is not known:
+        if topic is not known or self._lacks_log:
             if topic is not None and known is not None and topic.topic_id != known.topic_id:
                 # The topic was deleted and created again. The state of the old one does not apply.
                 self._follow(None)
@@ -176,6 +181,7 @@ class CoordinatorTopic(Generic[DriverT]):
     # -- private -----------------------------------------------------------------------------------------------------
 
     def _follow(self, topic: TopicImage | None) -> None:
+        self._lacks_log = False
         epochs = {}
         if topic is not None:
             epochs = {
@@ -198,6 +204,7 @@ class CoordinatorTopic(Generic[DriverT]):
             partition = self._partitions.get(self.name, index)
         except KafkaError as error:
             log.error("coordinator partition unusable", topic=self.name, partition=index, error=str(error))
+            self._lacks_log = self._lacks_log or self._partitions.lacked_space(TopicPartition(self.name, index))
             return
         driver = self._coordinators.new_driver(partition, epoch)
         self._led[index] = Led(epoch=epoch, driver=driver)

@@ -3,6 +3,7 @@
 Behaviour:
 - The answer says whether the broker has applied its own registration, whether it is fenced, and whether it may stop.
 - A heartbeat with an old broker epoch is answered with STALE_BROKER_EPOCH.
+- Beyond Apache Kafka: a tagged field names full directories (``wire.disk_status``). Their partitions get other leaders.
 
 Versions:
 - v1: the request can contain failed log directories. Their partitions get other leaders.
@@ -17,6 +18,7 @@ from msgspec import Struct
 from ottla.broker.kraft.raft_driver import Command
 from ottla.broker.server.request_context import RequestContext
 from ottla.metadata.controller.brokers import Heartbeat, HeartbeatReply
+from ottla.wire.disk_status import full_directories_in
 from ottla.wire.messages.broker_heartbeat_request import BrokerHeartbeatRequest
 from ottla.wire.messages.broker_heartbeat_response import BrokerHeartbeatResponse
 
@@ -36,6 +38,7 @@ class BrokerHeartbeatHandler(Struct, frozen=True, kw_only=True):
             want_shut_down=request.want_shut_down,
             offline_log_dirs=tuple(request.offline_log_dirs),
             cordoned_log_dirs=None if cordoned is None else tuple(cordoned),
+            full_dirs=full_directories_in(request.unknown_tagged_fields),
         )
         reply: HeartbeatReply = await self.submit(lambda controller, now_ms: controller.heartbeat(heartbeat, now_ms))
         return BrokerHeartbeatResponse(

@@ -4,7 +4,8 @@ Behaviour:
 - ``topics`` null stands for all topics.
 - The sizes of partitions are those of their logs; total and usable bytes are those of the file system.
 - A directory that has failed is answered with KAFKA_STORAGE_ERROR and without partitions.
-- Beyond Apache Kafka: a tagged field requests and returns the state of tiered storage (``wire.tiering_status``).
+- Beyond Apache Kafka: a tagged field requests and returns the state of tiered storage (``wire.tiering_status``),
+  and another one the reserves of the disks (``wire.disk_status``).
 """
 
 from collections.abc import Awaitable, Callable, Mapping
@@ -17,6 +18,7 @@ from ottla.broker.server.request_context import RequestContext
 from ottla.model import TopicPartition
 from ottla.storage.directories.describe import LogDirectoryDescription
 from ottla.storage.log import Log
+from ottla.wire.disk_status import DISKS_TAG, BrokerDisks
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.describe_log_dirs_request import DescribeLogDirsRequest
 from ottla.wire.messages.describe_log_dirs_response import (
@@ -35,6 +37,7 @@ class DescribeLogDirsHandler(Struct, frozen=True, kw_only=True):
     describe_dirs: Callable[[], Awaitable[list[LogDirectoryDescription]]]
     futures: Callable[[], Mapping[TopicPartition, Log]]
     """Replicas that are moving to another directory. They are listed in the new one, with the bytes still to copy."""
+    disks: Callable[[], BrokerDisks] | None = None
     tiering: Callable[[list[Partition], bool], Awaitable[TieringStatus]] | None = None
     """Returns the state of tiered storage for partitions, with a probe of the bucket if the flag is set."""
 
@@ -46,9 +49,12 @@ class DescribeLogDirsHandler(Struct, frozen=True, kw_only=True):
         chosen = [part for part in self.partitions if wanted is None or part.topic_partition in wanted]
         futures = self.futures()
         response = DescribeLogDirsResponse(results=[result_of(directory, chosen, futures) for directory in directories])
-        tag = dict(request.unknown_tagged_fields).get(STATUS_TAG)
+        tags = dict(request.unknown_tagged_fields)
+        tag = tags.get(STATUS_TAG)
         if tag is not None and self.tiering is not None:
             response.unknown_tagged_fields = ((STATUS_TAG, json.encode(await self.tiering(chosen, tag == PROBE))),)
+        if DISKS_TAG in tags and self.disks is not None:
+            response.unknown_tagged_fields += ((DISKS_TAG, json.encode(self.disks())),)
         return response
 
 

@@ -7,6 +7,7 @@ Behaviour:
 - acks=1 is answered after the write, or, with ``ottla.flush=always``, after the flush.
 - acks=all is answered when the high watermark has passed the records (``replication.durability``). If ``timeout_ms`` is
   over before, the answer is REQUEST_TIMED_OUT, and the records may still become visible.
+- A partition whose disks are at their reserve answers KAFKA_STORAGE_ERROR (``broker.logs.admission``).
 - With schema validation, a batch may be appended after the others of its request (``broker.schemas.validation``). It
   gets INVALID_RECORD, or NOT_ENOUGH_REPLICAS if the registry cannot be asked about an unknown schema.
 - Records of a transaction need a transactional id, or the answer is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Before the
@@ -234,6 +235,8 @@ class ProduceHandler:
             group = partition.open_group
             if group is None or not group.takes(header):
                 group = partition.begin_group(self.timeouts.turn, run.context.charge)
+            if partition.is_restricted:
+                partition.admission.check_batch(partition.log, group.ledger, header)
             if part.unknown_tagged_fields:
                 check_index_tag(partition, part, header)
             appended = group.add(records, ((0, header),), run.terms, guard)

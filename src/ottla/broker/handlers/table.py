@@ -182,6 +182,7 @@ def _describe_log_dirs(parts: Parts) -> Handler:
     return DescribeLogDirsHandler(
         partitions=parts.partitions,
         describe_dirs=parts.describe_dirs,
+        disks=parts.describe_disks,
         futures=lambda: parts.store.future_logs.logs,
         tiering=None if parts.tiered is None else parts.tiered.status,
     )

@@ -233,6 +233,7 @@ class LogCleaner:
                 held, target, config, self._clock.now_ms(), under_replicated=self._is_under_replicated(held)
             ),
             bytes_per_second_max=config.bytes_per_second_max / max(config.threads, 1),
+            reserve_bytes=held.disk.reserve_bytes,
         )
         totals = Totals()
         async with aclosing(self._swapped(held, cleaning, worker, order)) as replies:

@@ -53,10 +53,13 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
 
     def start(self, supervisor: Supervisor) -> None:
         config = self.config()
-        duties: list[tuple[str, int, Callable[[], Awaitable[None]]]] = [
+        checkpoints: list[tuple[str, int, Callable[[], Awaitable[None]]]] = [
             ("recovery points", config.recovery_point_checkpoint_interval_ms, self.checkpoint_recovery_points),
             ("log starts", config.start_offset_checkpoint_interval_ms, self.checkpoint_log_starts),
             ("high watermarks", config.high_watermark_checkpoint_interval_ms, self.checkpoint_high_watermarks),
+        ]
+        duties: list[tuple[str, int, Callable[[], Awaitable[None]]]] = [
+            *((name, interval_ms, partial(self._unless_exhausted, write)) for name, interval_ms, write in checkpoints),
             ("retention", config.retention_check_interval_ms, self.retain),
             ("purge", PURGE_INTERVAL_MS, self.purge),
             ("producers", config.producer_id_expiration_check_interval_ms, self.expire_producers),
@@ -72,6 +75,11 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             self.store.on_first_key_index = partial(_start_key_indexer, supervisor)
         else:
             _start_key_indexer(supervisor, self.store.key_indexes)
+
+    async def _unless_exhausted(self, checkpoint: Callable[[], Awaitable[None]]) -> None:
+        """Each checkpoint frees its old file. A program that takes all free space would so get the last of it too."""
+        if not any(directory.reserve.space.is_exhausted for directory in self.store.all_online()):
+            await checkpoint()
 
     async def checkpoint_recovery_points(self) -> None:
         self._give_up(await asyncio.to_thread(self.store.checkpoint_recovery_points))
@@ -102,7 +110,11 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             await self.checkpoint_log_starts()
 
     async def purge(self) -> None:
-        await asyncio.to_thread(self.store.purge, self.clock.now_ms())
+        """Remove deleted files. While a disk is full, neither they nor retention wait for their time."""
+        is_full = any(directory.reserve.space.is_full for directory in self.store.all_online())
+        if is_full:
+            await self.retain()
+        await asyncio.to_thread(self.store.purge, FOREVER_MS if is_full else self.clock.now_ms())
 
     async def flush(self) -> None:
         """Flush the logs for which ``flush.ms`` has passed or, after a jump of the clock, all logs that have this

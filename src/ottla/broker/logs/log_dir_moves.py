@@ -204,8 +204,17 @@ class ReplicaMoves:
             region = move.next_region(bytes_max)
             if region is None:
                 return
+            self._require_room(move.future, len(region))
             await asyncio.to_thread(append_region, move.future, region, self._clock.now_ms())
             await self._pace(len(region))
+
+    def _require_room(self, future: Log, size: int) -> None:
+        """Raise ``KafkaError`` before a copy makes its disk full, which would stop the producers of other logs."""
+        reserve = self._store.reserves[future.log_directory]
+        reserve.measure()
+        space = reserve.space
+        if space.levels.reserve and space.usable_bytes - size < space.levels.resume:
+            raise storage_error(f"the disk of {future.log_directory} is nearly full")
 
     async def _pace(self, copied: float) -> None:
         """Wait as long as the throttle demands. It may change meanwhile."""

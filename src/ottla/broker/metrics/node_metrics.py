@@ -14,9 +14,12 @@ from ottla.metadata.image import NO_LEADER, ClusterImage
 from ottla.net.listener import Listener
 from ottla.runtime.metrics import Exposition, labels, partition_labels
 from ottla.runtime.process_metrics import add_process_metrics, disk_io_bytes
-from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories
+from ottla.storage.directories.describe import LogDirectoryDescription, describe_directories, describe_disks
+from ottla.wire.disk_status import BrokerDisks
 
 IDLE_WINDOW_SECONDS_MIN: Final = 1.0
+
+YEAR_SECONDS = 365 * 24 * 3600
 
 
 class NodeMetrics:
@@ -40,6 +43,7 @@ class NodeMetrics:
         _add_quorum(exposition, sources.driver)
         _add_controller(exposition, sources.driver)
         _add_directories(exposition, await asyncio.to_thread(describe_directories, sources.store))
+        _add_reserves(exposition, describe_disks(sources.store))
         if sources.partitions is not None and sources.counters is not None:
             topics = await add_replica_metrics(exposition, sources.partitions)
             await add_traffic_metrics(exposition, sources.counters, topics)
@@ -121,16 +125,29 @@ def _add_controller(exposition: Exposition, driver: RaftDriver) -> None:
         exposition.gauge(f"kafka_controller_kafkacontroller_{name}", description).add(value)
 
 
+def _add_reserves(exposition: Exposition, disks: BrokerDisks) -> None:
+    total = exposition.gauge("ottla_log_directory_total_bytes", "Size of a log directory's file system.")
+    usable = exposition.gauge("ottla_log_directory_usable_bytes", "Free space of a log directory's file system.")
+    reserve = exposition.gauge("ottla_log_directory_reserve_bytes", "Free space below which producers are refused.")
+    warning = exposition.gauge("ottla_log_directory_warning_bytes", "Free space below which the disk is nearly full.")
+    full = exposition.gauge("ottla_log_directory_full", "1 while the disk is at its reserve.")
+    left = exposition.gauge("ottla_log_directory_seconds_to_full", "Time to the reserve; a year if it is further off.")
+    for disk in disks.logs if disks.metadata is None else (*disks.logs, disks.metadata):
+        path = labels(path=disk.path)
+        total.add(disk.total_bytes, path)
+        usable.add(disk.usable_bytes, path)
+        reserve.add(disk.reserve_bytes, path)
+        warning.add(disk.warning_bytes, path)
+        full.add(int(disk.is_full), path)
+        left.add(YEAR_SECONDS if disk.seconds_left is None else min(disk.seconds_left, YEAR_SECONDS), path)
+
+
 def _add_directories(exposition: Exposition, directories: list[LogDirectoryDescription]) -> None:
     online = [directory for directory in directories if directory.error is None]
     offline = exposition.gauge("kafka_log_logmanager_offlinelogdirectorycount", "Log directories that have failed.")
     offline.add(len(directories) - len(online))
-    total = exposition.gauge("ottla_log_directory_total_bytes", "Size of a log directory's file system.")
-    usable = exposition.gauge("ottla_log_directory_usable_bytes", "Free space of a log directory's file system.")
     size = exposition.gauge("kafka_log_log_size", "Bytes of a replica on the local disk.")
     for directory in online:
-        total.add(directory.total_bytes, labels(path=directory.path))
-        usable.add(directory.usable_bytes, labels(path=directory.path))
         for log in directory.logs:
             size.add(log.size, partition_labels(*log.topic_partition))
     if (io_bytes := disk_io_bytes()) is not None:

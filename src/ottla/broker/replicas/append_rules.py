@@ -5,9 +5,11 @@ from typing import Final, TypeAlias
 
 from msgspec import Struct
 
+from ottla.broker.replicas.partition_protocols import Marker
 from ottla.config.log import LogConfig
 from ottla.records.batch import BatchHeader, Codec, TimestampType
 from ottla.records.compression import DECOMPRESSED_BYTES_MAX, CompressionLevels
+from ottla.records.control import end_transaction_batch
 from ottla.records.origin import Origin
 from ottla.records.validate import ProduceRules, RecordError, RecordsRejected
 from ottla.storage.log import Log
@@ -76,6 +78,14 @@ def produce_rules(config: LogConfig, origin: Origin, decompressed_bytes_max: int
         ),
         decompressed_bytes_max=decompressed_bytes_max,
     )
+
+
+def marker_batch(marker: Marker, now_ms: int) -> memoryview:
+    """Return the batch that ends a transaction, in memory in which it can get its offset."""
+    batch = end_transaction_batch(
+        marker.end, producer_id=marker.producer_id, producer_epoch=marker.producer_epoch, timestamp=now_ms
+    )
+    return memoryview(bytearray(batch))
 
 
 def require_key_index(log: Log) -> None:

@@ -20,6 +20,7 @@ from ottla.records.errors import CorruptRecord
 from ottla.replication.fetch_session import FetchPartition
 from ottla.runtime.logging import get_logger
 from ottla.storage.errors import storage_error
+from ottla.wire.disk_status import NO_ROOM
 from ottla.wire.errors import KafkaError
 
 log = get_logger(__name__)
@@ -47,12 +48,16 @@ class Follower:
         partition = self.partition
         return partition.leader_epoch == self.leader_epoch and not partition.is_leader and not partition.is_offline
 
+    @property
+    def has_room(self) -> bool:
+        return self.partition.admission.has_room(self.partition.log)
+
     def position(self, max_bytes: int) -> FetchPartition:
         """Return the place in the leader's log from which this follower continues."""
         own = self.partition.log
         return FetchPartition(
             fetch_offset=own.log_end_offset,
-            max_bytes=max_bytes,
+            max_bytes=max(max_bytes, 1) if self.has_room else NO_ROOM,
             current_leader_epoch=self.leader_epoch,
             last_fetched_epoch=own.epochs.latest_epoch,
             log_start_offset=own.log_start_offset,
@@ -69,6 +74,7 @@ class Follower:
         self._check(records, headers, now_ms)
         position, last = headers[-1]
         size = position + last.size
+        self.partition.admission.record_write(self.partition.log, size)
         self.partition.log.append(memoryview(records)[:size], headers, now_ms)
         return size
 

@@ -10,11 +10,12 @@ the leadership and ending the service of a deleted partition are never put off.
 
 import asyncio
 from collections import OrderedDict
-from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import islice
 from typing import NamedTuple
 
+from ottla.broker.logs.admission import Admission, is_exempt
 from ottla.broker.logs.directory_assignments import ReportDirectory
 from ottla.broker.replicas.partition import Partition, PartitionSettings
 from ottla.config.log import LogConfig
@@ -27,6 +28,7 @@ from ottla.replication.leader import NO_BROKER_EPOCH
 from ottla.runtime.clock import Clock
 from ottla.runtime.futures import wait_or_cancel
 from ottla.runtime.logging import get_logger
+from ottla.storage.errors import lacks_space
 from ottla.storage.log_store import LogStore
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -66,7 +68,9 @@ class Partitions:
         clock: Clock,
         properties: Callable[[], Mapping[str, str]],
         report_directory: ReportDirectory,
+        exempt_topics: Sequence[str] = (),
     ) -> None:
+        self._exempt_topics = exempt_topics
         self._report_to_controller = report_directory
         self._node_id = node_id
         self._store = store
@@ -78,6 +82,8 @@ class Partitions:
         self._to_check: dict[Partition, None] = {}
         """The partitions that have changed since a check found all their followers up to date."""
         self._offline: dict[TopicPartition, KafkaError] = {}
+        self._lacked_space: dict[TopicPartition, bool] = {}
+        """The offline partitions whose logs had no room to be created, with ``Assignment.new``."""
         self._caught_up = False
         """True if the metadata from before this start has been applied. Partitions that are added later are new."""
         self._log_configs: dict[str, LogConfig] = {}
@@ -150,6 +156,10 @@ class Partitions:
     def is_in_backlog(self, key: TopicPartition) -> bool:
         """Return True if the image of a partition is not applied yet. ``on_late_assignment`` will report when it is."""
         return key in self._backlog
+
+    def lacked_space(self, key: TopicPartition) -> bool:
+        """Return True if a partition is offline until ``create_missing_logs`` finds room for its log."""
+        return key in self._lacked_space
 
     def flushing(self, names: Iterable[tuple[str, int]]) -> list[Partition]:
         """Return those of the named partitions that are being flushed, each once."""
@@ -240,6 +250,19 @@ class Partitions:
             if partition.log.log_directory == path:
                 partition.set_offline(reason)
 
+    def create_missing_logs(self) -> bool:
+        """Try again to create the logs for which there was no room, those of coordinators at once. Return False if
+        there are none."""
+        lacked, self._lacked_space = self._lacked_space, {}
+        for key, new in lacked.items():
+            topic = self.image.topics[key.topic]
+            del self._offline[key]
+            self._backlog[key] = Assignment(topic.topic_id, topic.partitions[key.partition], new)
+            self._backlog_grew.set()
+            if key.topic in INTERNAL_TOPICS:
+                self._apply_late(key)
+        return bool(lacked)
+
     def _apply_partitions(self, delta: ImageDelta) -> None:
         changes = 0
         for changed, index, before, now in delta.changed_partitions():
@@ -282,6 +305,8 @@ class Partitions:
                 log.error("partition is offline", partition=key, error=error)
                 offline = error if isinstance(error, KafkaError) else None
                 self._offline[key] = offline or KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key}: {error}")
+                if lacks_space(error):
+                    self._lacked_space[key] = new
                 return
             self._partitions[key] = partition
             self._to_check[partition] = None
@@ -318,6 +343,9 @@ class Partitions:
             eligible=self._may_join_isr,
             local_brokers=lambda: self._local_brokers,
             partition_count=lambda: len(self.image.topics_by_id[topic_id].partitions),
+            admission=Admission(
+                self._node_id, self._store.reserves, is_exempt=is_exempt(key.topic, self._exempt_topics)
+            ),
         )
 
     def _may_join_isr(self, node_id: int, broker_epoch: int) -> bool:
@@ -334,6 +362,8 @@ class Partitions:
 
     def _drop(self, key: TopicPartition) -> None:
         self._backlog.pop(key, None)
+        if self._lacked_space.pop(key, None) is not None:
+            self._offline.pop(key, None)
         partition = self._partitions.pop(key, None)
         if partition is not None:
             self._deleted_logs[key] = None

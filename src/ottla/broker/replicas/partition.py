@@ -23,8 +23,9 @@ from functools import partial
 
 from msgspec import Struct
 
+from ottla.broker.logs.admission import Admission
 from ottla.broker.replicas.append_group import AppendGroup, AppendResult, AppendState, AppendTerms
-from ottla.broker.replicas.append_rules import Headers
+from ottla.broker.replicas.append_rules import Headers, marker_batch
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
@@ -33,7 +34,6 @@ from ottla.config.log import LogConfig
 from ottla.metadata.image import PartitionImage
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import BatchHeader, iter_headers, read_header
-from ottla.records.control import end_transaction_batch
 from ottla.records.origin import Origin
 from ottla.replication import durability
 from ottla.replication.durability import ACKS_ALL, FlushPolicy
@@ -45,6 +45,7 @@ from ottla.storage.log import Log
 from ottla.storage.segments.file_region import FileRegion
 from ottla.transactions.producer_state import ProducerStateTable
 from ottla.transactions.verification import Asker, Guard
+from ottla.wire.disk_status import NO_ROOM
 from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)
@@ -84,6 +85,7 @@ class Partition:
         eligible: Eligibility = lambda node_id, broker_epoch: True,
         local_brokers: Callable[[], frozenset[int]] = frozenset,
         partition_count: Callable[[], int] = lambda: 1,
+        admission: Admission | None = None,
     ) -> None:
         """``eligible``: see ``LeaderLedger``. ``local_brokers`` returns the brokers on this one's host."""
         self.topic_partition = topic_partition
@@ -102,6 +104,9 @@ class Partition:
             verify_transactions=settings.verify_transactions,
             partition_count=partition_count,
         )
+        self.admission = admission or Admission(node_id, {})
+        self.is_restricted = False
+        """True if each batch of the open group has to pass ``admission``."""
         self.open_group: AppendGroup | None = None
         """The batches that were accepted in this turn, and are not written yet."""
         self._known_high_watermark = min(high_watermark, log.log_end_offset)
@@ -271,6 +276,7 @@ class Partition:
         """Write the open group, and return the next. Raises ``KafkaError`` as ``require_serving``."""
         self.end_group()
         group = self.open_group = AppendGroup(self.log, self.require_serving(), self._appends, FROM_CLIENT)
+        self.is_restricted = self.admission.is_restricted(self.log, group.ledger)
         end = partial(self._end_if_open, group)
         turn.at_end(end if charge is None else partial(charge, end))
         return group
@@ -327,6 +333,7 @@ class Partition:
         size = group.size
         if not size:
             return
+        self.admission.record_write(self.log, size)
         group.write(self.log)
         self.idle_watchers.wake()
         self._invisible.add(self.log.log_end_offset, size)
@@ -338,23 +345,10 @@ class Partition:
         """Append the marker that ends a transaction. Raises ``KafkaError``; then nothing was appended."""
         self.end_group()
         self.require_leader()
-        batch = bytearray(
-            end_transaction_batch(
-                marker.end,
-                producer_id=marker.producer_id,
-                producer_epoch=marker.producer_epoch,
-                timestamp=now_ms,
-            )
-        )
+        batch = marker_batch(marker, now_ms)
         header = read_header(batch)
         self.log.producers.check_marker(header, marker.end, transaction_version=marker.transaction_version)
-        return self.append(
-            memoryview(batch),
-            origin=Origin.COORDINATOR,
-            required_acks=ACKS_ALL,
-            now_ms=now_ms,
-            headers=((0, header),),
-        )
+        return self.append(batch, origin=Origin.COORDINATOR, required_acks=ACKS_ALL, now_ms=now_ms)
 
     def start_verification(self, asker: Asker, now_ms: int, *, adds_partition: bool) -> Guard | None:
         """Return the guard that the first records of a transaction need in ``append``, or None if they need none.
@@ -475,12 +469,15 @@ class Partition:
         ledger = self.require_leader()
         if target.fetch_offset < ledger.high_watermark:
             self.idle_watchers.wake()  # A member of the ISR may have lost records.
+        has_room = target.max_bytes != NO_ROOM
         facts = ledger.record_fetch(
             replica_id,
             target.fetch_offset,
             now_ms,
             log_start_offset=target.log_start_offset,
             broker_epoch=broker_epoch,
+            has_room=has_room,
+            leader_has_room=has_room or self.admission.has_room(self.log),
         )
         if facts.high_watermark is not None:
             self._high_watermark_moved(ledger)

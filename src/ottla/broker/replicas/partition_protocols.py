@@ -52,3 +52,6 @@ class FollowerFetch(Protocol):
 
     @property
     def log_start_offset(self) -> int: ...
+
+    @property
+    def max_bytes(self) -> int: ...

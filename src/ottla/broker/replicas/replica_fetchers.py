@@ -9,6 +9,9 @@ After an error of one partition, the loop leaves the partition out for a while: 
 FENCED_LEADER_EPOCH the partition waits for newer metadata instead. Throttled partitions that are not in sync are left
 out while the quota is used up.
 
+A follower whose disk is full keeps fetching, and discards the records: it frees space by following the start of the
+leader's log, and DeleteRecords waits for that.
+
 The leader must serve Fetch 15 or later, as Apache Kafka does since 3.5.
 """
 
@@ -47,6 +50,8 @@ FAILURES_REPORTED = 5
 """The first errors of a partition are usual after a change of its leader. This one is reported as a warning."""
 THROTTLED_SECONDS = 0.5
 """The pause of a throttled partition, after which the quota is looked at again."""
+FULL_SECONDS = 1.0
+"""The pause of a partition whose records have no room."""
 LATEST, EARLIEST = -1, -2
 """The timestamps that stand for the two ends of a log in ListOffsets."""
 
@@ -122,6 +127,23 @@ class ReplicaFetchers:
             elif key not in self._leaders or before is None or before.leader_epoch != now.leader_epoch:
                 self._unfollow(key)
                 self._follow(key, topic_delta.name, now)
+
+    def report_room(self) -> None:
+        """Tell the leaders with the next fetches which followers have room."""
+        for leader in self._loops.values():
+            leader.renew_positions()
+
+    def may_copy(self, follower: Follower, records: memoryview | bytes) -> bool:
+        """Return False if the reserve of the follower's disk forbids it to append ``records``."""
+        if follower.has_room:
+            return True
+        partition = follower.partition
+        image = self._image.partition(*partition.topic_partition)
+        if image is None:
+            return False
+        min_isr = min(partition.log.config.min_insync_replicas, len(image.replicas))
+        is_needed = self.node_id in image.isr or len(image.isr) < min_isr
+        return partition.admission.may_copy_without_room(partition.log, records, is_needed=is_needed)
 
     def _follows(self, image: PartitionImage) -> bool:
         return self.node_id in image.replicas and image.leader >= 0 and image.leader != self.node_id
@@ -220,6 +242,11 @@ class LeaderLoop:
         del self._copied[key]
         self._paused.pop(key, None)
         self._session.drop(key)
+
+    def renew_positions(self) -> None:
+        for key, copied in self._copied.items():
+            if key in self._session:
+                self._fetch_next(key, copied.follower)
 
     def _fetch_next(self, key: Key, follower: Follower) -> None:
         self._session.want(key, follower.position(self._config.fetch_partition_bytes_max))
@@ -347,11 +374,17 @@ class LeaderLoop:
             if data.diverging_epoch.epoch >= 0:
                 follower.truncate(data.diverging_epoch.epoch, data.diverging_epoch.end_offset, now_ms)
             else:
-                if data.records:
-                    appended = follower.append(cast("memoryview", data.records), now_ms)
+                records = cast("memoryview", data.records or b"")
+                may_copy = self._fetchers.may_copy(follower, records)
+                if records and may_copy:
+                    appended = follower.append(records, now_ms)
                     self._throttles.record_copied(follower.partition, appended)
                 follower.follow(data.high_watermark, data.log_start_offset)
                 copied.in_sync = follower.partition.log.log_end_offset >= data.high_watermark
+                if not may_copy and (records or not copied.in_sync):
+                    self._session.drop(key)
+                    self._paused[key] = self._clock.monotonic() + FULL_SECONDS
+                    return False
         except KafkaError as error:
             self._failed(key, copied, error)
             return False

@@ -12,6 +12,8 @@ from typing import Final
 from ottla.cli.calls import data_files
 from ottla.cli.output.printing import Progress, count_text
 from ottla.cli.output.rows import CheckpointRow, IndexRow
+from ottla.model.disk_reserve import disk_levels
+from ottla.operations.changes.units import binary_size_text
 from ottla.operations.findings import NAMES_SHOWN, ok, problem, shown_names, warning
 from ottla.operations.rows import HealthRow
 from ottla.records.batch import BATCH_OVERHEAD, MAGIC, read_header
@@ -21,7 +23,7 @@ from ottla.storage.directories.checkpoint_files import UNFINISHED_RESTORE, Malfo
 from ottla.storage.recovery.log_loader import finds_good_batch
 from ottla.transactions.producer_state import CorruptSnapshot
 
-DISK_FREE_MIN: Final = 0.05
+INODES_FREE_MIN: Final = 0.05
 QUORUM_STATE: Final = "quorum-state"
 FORMAT_VERSION: Final = "1"
 ENTRIES_LOOKED_AT: Final = 1000
@@ -106,12 +108,15 @@ def _shutdown(directory: Path) -> HealthRow:
 def _disk(directory: Path) -> Iterator[HealthRow]:
     usage = os.statvfs(directory)
     free = usage.f_bavail / max(usage.f_blocks, 1)
-    if free < DISK_FREE_MIN:
-        yield problem("disk", f"{free:.1%} free", "free disk space: a broker with a full disk takes its logs offline.")
+    usable_bytes = usage.f_bavail * usage.f_frsize
+    levels = disk_levels(usage.f_blocks * usage.f_frsize)
+    if usable_bytes < levels.warning:
+        fix = f"free disk space: by default, a broker refuses producers below {binary_size_text(levels.reserve)}."
+        yield (problem if usable_bytes < levels.reserve else warning)("disk", f"{free:.1%} free", fix)
     else:
         yield ok("disk", f"{free:.0%} free")
     # File systems without a fixed number of inodes report 0.
-    if usage.f_files and usage.f_favail / usage.f_files < DISK_FREE_MIN:
+    if usage.f_files and usage.f_favail / usage.f_files < INODES_FREE_MIN:
         fix = "remove small files, or move to a file system with more inodes: each segment needs four files."
         yield problem("disk", f"{usage.f_favail:,} inodes free", fix)
 

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Mapping
 from typing import Final, Literal
 
-from msgspec import Struct
+from msgspec import Struct, json
 
 from ottla import __version__
 from ottla.client._admin.routing import TIMEOUT_MS, ask_broker, ask_controller, ask_every_broker, by_topic, outcome
@@ -11,6 +11,7 @@ from ottla.client._cluster.cluster import Cluster
 from ottla.client._errors import error_of, raise_for
 from ottla.model import TopicPartition, Uuid
 from ottla.wire.apis import ApiKey
+from ottla.wire.disk_status import DISKS_TAG, BrokerDisks, DiskStatus
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.add_raft_voter_request import AddRaftVoterRequest, Listener
 from ottla.wire.messages.alter_replica_log_dirs_request import (
@@ -96,7 +97,8 @@ class ReplicaSize(Struct, frozen=True, kw_only=True):
 
 class LogDirDescription(Struct, frozen=True, kw_only=True):
     """A log directory of a broker. Sizes are in bytes, -1 if not known. ``error`` is set if the directory has
-    failed.
+    failed. ``disk`` has the reserve of its disk and the time left, and ``metadata_disk`` the same for the broker's
+    separate metadata directory. Apache Kafka reports neither.
     """
 
     path: str
@@ -104,6 +106,8 @@ class LogDirDescription(Struct, frozen=True, kw_only=True):
     total_bytes: int
     usable_bytes: int
     replicas: Mapping[TopicPartition, ReplicaSize]
+    disk: DiskStatus | None = None
+    metadata_disk: DiskStatus | None = None
 
 
 async def describe_cluster(cluster: Cluster, *, fenced: bool) -> ClusterDescription:
@@ -246,12 +250,15 @@ async def describe_log_dirs(
         if partitions is None
         else [DescribableLogDirTopic(topic=name, partitions=numbers) for name, numbers in by_topic(partitions).items()]
     )
-    answers = await ask_every_broker(cluster, ApiKey.DESCRIBE_LOG_DIRS, DescribeLogDirsRequest(topics=topics), brokers)
+    request = DescribeLogDirsRequest(topics=topics, unknown_tagged_fields=((DISKS_TAG, b""),))
+    answers = await ask_every_broker(cluster, ApiKey.DESCRIBE_LOG_DIRS, request, brokers)
     found: dict[int, list[LogDirDescription] | KafkaError] = {}
     for node_id, answer in answers.items():
         if isinstance(answer, ConnectionError):
             found[node_id] = error_of(ErrorCode.NETWORK_EXCEPTION, str(answer))
             continue
+        reported = dict(answer.unknown_tagged_fields).get(DISKS_TAG)
+        disks = BrokerDisks(logs=[]) if reported is None else json.decode(reported, type=BrokerDisks)
         directories = [
             LogDirDescription(
                 path=result.log_dir,
@@ -265,6 +272,8 @@ async def describe_log_dirs(
                     for topic in result.topics
                     for part in topic.partitions
                 },
+                disk=next((disk for disk in disks.logs if disk.path == result.log_dir), None),
+                metadata_disk=disks.metadata,
             )
             for result in answer.results
         ]

@@ -192,6 +192,7 @@ class Batch:
         "headers",
         "in_doubt",
         "keys",
+        "last_failure",
         "number",
         "parts",
         "producer",
@@ -218,6 +219,8 @@ class Batch:
         self.attempts = 0
         self.retries = 0
         """The number of attempts that followed one whose records may have reached the log."""
+        self.last_failure = ""
+        """Why the batch waits for a retry."""
         self.full = False
         self.settled = False
         self.error: Exception | None = None

@@ -400,6 +400,7 @@ class Sender:
                 queue.refuse(batch)
                 return
             retry = not oldest
+        batch.last_failure = f"last attempt: {message or code.description}"
         if retry and in_time:
             queue.in_flight.remove(batch)
             batch.retries += code.retriable
@@ -429,7 +430,7 @@ class Sender:
             return error_of(code, text)
         if self.stopping:
             return closed_error()
-        return self._late(batch, f"last attempt: {message or code.description}")
+        return self._late(batch)
 
     def _too_large(self, batch: Batch, code: ErrorCode, message: str | None) -> KafkaError:
         limit = "max.message.bytes" if code is ErrorCode.MESSAGE_TOO_LARGE else "segment.bytes"
@@ -441,7 +442,8 @@ class Sender:
         )
         return error_of(code, f"{text} (the broker says: {message})" if message else text)
 
-    def _late(self, batch: Batch, why: str = "") -> KafkaError:
+    def _late(self, batch: Batch) -> KafkaError:
+        why = batch.last_failure
         leader = self.cluster.leader(batch.partition)
         lane = self._lanes.get(leader)
         trouble = None if lane is None else lane.trouble

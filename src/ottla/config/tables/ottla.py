@@ -19,6 +19,12 @@ ottla.connection.frame.timeout.ms | int | 30000 | medium | read-only | 1.. | act
     SASL must be complete within this time too.
 ottla.console.read.only | boolean | false | medium | read-only | any | active
     Whether the console rejects every request that would change the cluster or a service.
+ottla.disk.reserve.bytes | long | -1 | medium | cluster-wide | -1.. | active
+    Free space below which a log directory's disk counts as full, and producers get a retriable error. -1: 5% of the
+    file system, between 16 MiB and 1 GiB, but at most a quarter of it. 0: no reserve.
+ottla.disk.reserve.exempt.topics | list | "" | low | read-only | any | active
+    Topics that take records on a full disk, like the internal topics and those of the services; * is a wildcard. List
+    the services' topics here if they do not have their default names.
 ottla.fast.failover.enable | boolean | true | medium | read-only | any | active
     Whether a node whose connections have closed and whose port refuses new ones is replaced at once, instead of after
     broker.session.timeout.ms and controller.quorum.fetch.timeout.ms.

@@ -6,6 +6,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.metadata.controller.directories import leaders_with_room
 from ottla.metadata.controller.leadership import Departure, leader_and_isr_changes
 from ottla.metadata.controller.sessions import BrokerSession
 from ottla.metadata.controller.state import ControllerState, MetadataDecision
@@ -47,6 +48,7 @@ class Heartbeat(Struct, frozen=True, kw_only=True):
     want_shut_down: bool = False
     offline_log_dirs: tuple[Uuid, ...] = ()
     cordoned_log_dirs: tuple[Uuid, ...] | None = None
+    full_dirs: frozenset[Uuid] = frozenset()
 
 
 class HeartbeatReply(Struct, frozen=True, kw_only=True):
@@ -96,12 +98,16 @@ def decide_heartbeat(state: ControllerState, command: Heartbeat, now_ms: int) ->
     """Answer with a ``HeartbeatReply``. Raises StaleBrokerEpoch for another incarnation of the broker."""
     broker = state.require_broker(command.broker_id, command.broker_epoch)
     session = state.sessions.touch(broker.broker_id, broker.epoch, now_ms, metadata_offset=command.metadata_offset)
+    session.full_dirs = command.full_dirs
     current, following = _next_standing(state, broker, session, command)
     records: list[MetadataRecord] = []
     if following is not current:
         records.extend(_standing_records(state, broker, session, following))
     records.extend(_offline_dir_records(state, broker, command.offline_log_dirs))
     records.extend(_cordoned_dir_records(state, broker, command.cordoned_log_dirs))
+    # Elections need the image that results from the other records, so they wait for the next heartbeat.
+    if command.full_dirs and not records:
+        records.extend(leaders_with_room(state, broker.broker_id))
     reply = HeartbeatReply(
         is_caught_up=command.metadata_offset >= broker.epoch,
         is_fenced=following in (_Standing.FENCED, _Standing.SHUTDOWN_NOW),

@@ -3,18 +3,23 @@
 A replica on a broker with several directories is created UNASSIGNED. The broker chooses a directory and reports it, so
 that the controller knows which replicas are lost when a directory fails. If the reported directory is already offline,
 the replica leaves the ISR at once.
+
+Heartbeats name the directories whose disks are full. No record has that, so a new controller learns it from the next.
 """
 
 from collections.abc import Sequence
+from typing import Final
 
 from msgspec import Struct
 
-from ottla.metadata.controller.leadership import Departure, leader_and_isr_changes, partition_change
+from ottla.metadata.controller.leadership import Departure, Election, leader_and_isr_changes, partition_change
 from ottla.metadata.controller.state import ControllerState, MetadataDecision
 from ottla.metadata.image import BrokerRegistration, PartitionImage
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision, Uuid
 from ottla.wire.errors import ErrorCode, KafkaError
+
+ELECTIONS_PER_HEARTBEAT_MAX: Final = 1000
 
 
 class DirectoryAssignment(Struct, frozen=True, kw_only=True):
@@ -45,6 +50,27 @@ def decide_assign_replicas_to_dirs(
     if lost:
         records.extend(_departures(state, broker_id, lost))
     return Decision(records=tuple(records), response=outcomes)
+
+
+def leaders_with_room(state: ControllerState, broker_id: int) -> list[MetadataRecord]:
+    """Return the records that move the broker's leaderships on full disks to in-sync replicas with room."""
+    records: list[MetadataRecord] = []
+    for topic in state.image.topics.values():
+        for index, partition in enumerate(topic.partitions):
+            if partition.leader != broker_id or state.has_room(partition, broker_id):
+                continue
+            # A new controller does not know the disks of a broker before its first heartbeat.
+            if not all(map(state.sessions.has_heartbeat, partition.isr)):
+                continue
+            if not any(state.has_room(partition, replica) for replica in partition.isr):
+                continue
+            change = partition_change(state, topic, index)
+            change.election = Election.WITH_ROOM
+            if (record := change.build()) is not None:
+                records.append(record)
+            if len(records) == ELECTIONS_PER_HEARTBEAT_MAX:
+                return records
+    return records
 
 
 def _decide(

@@ -4,11 +4,13 @@ Every change of a partition goes through here, so each of them can complete a re
 
 The new leader is the first of these that exists: the current leader, if it may stay; the first replica of the
 assignment that is in sync, or, with an empty ISR, in the ELR; the last known leader, if no other replica is left (that
-counts as unclean); any live replica, if the topic allows unclean elections.
+counts as unclean); any live replica, if the topic allows unclean elections. Replicas whose disks are full come
+last.
 """
 
 from collections.abc import Callable, Sequence
 from enum import Enum
+from functools import partial
 
 from msgspec import Struct
 
@@ -26,6 +28,8 @@ class Election(Enum):
     """Keep the leader if it may stay."""
     PREFERRED = "preferred"
     """Change to the first replica of the assignment."""
+    WITH_ROOM = "with room"
+    """Change to a replica whose disk is not full, if one is in sync."""
     UNCLEAN = "unclean"
     """If no replica is in sync, use any live replica."""
 
@@ -37,6 +41,7 @@ class PartitionChange(Struct, kw_only=True):
     index: int
     partition: PartitionImage
     acceptable: Callable[[int], bool]
+    has_room: Callable[[int], bool] = lambda _: True
     min_isr: int
     elr_enabled: bool
     record_version: int
@@ -112,13 +117,16 @@ class PartitionChange(Struct, kw_only=True):
 
     def _elect_preferred(self) -> tuple[int, bool]:
         replicas = self.assignment.replicas
-        if self._is_valid(replicas[0]):
+        if self._is_valid(replicas[0]) and self.has_room(replicas[0]):
             return replicas[0], False
         if self._is_valid(self.partition.leader):
             return self.partition.leader, False
-        return self._first_valid(replicas[1:])
+        return self._first_valid(replicas)
 
     def _elect_any(self) -> tuple[int, bool]:
+        if self.election is Election.WITH_ROOM:
+            with_room = filter(self.has_room, filter(self._is_valid, self.assignment.replicas))
+            return next(with_room, self.partition.leader), False
         if self._is_valid(self.partition.leader):
             return self.partition.leader, False
         leader, unclean = self._first_valid(self.assignment.replicas)
@@ -128,9 +136,9 @@ class PartitionChange(Struct, kw_only=True):
         return leader, unclean
 
     def _first_valid(self, replicas: Sequence[int]) -> tuple[int, bool]:
-        for replica in replicas:
-            if self._is_valid(replica):
-                return replica, False
+        valid = [replica for replica in replicas if self._is_valid(replica)]
+        if valid:
+            return next(filter(self.has_room, valid), valid[0]), False
         if self._may_elect_last_known():
             return self.partition.last_known_elr[0], True
         return NO_LEADER, False
@@ -211,6 +219,7 @@ def partition_change(
         index=index,
         partition=partition,
         acceptable=acceptable,
+        has_room=partial(state.has_room, partition),
         min_isr=state.min_isr(topic.name),
         elr_enabled=image.elr_enabled,
         record_version=image.versions.partition_change,

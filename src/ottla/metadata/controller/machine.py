@@ -143,7 +143,9 @@ class Controller:
         idle_ms = settings.idle_record_interval_ms
         if idle_ms > 0 and now_ms >= state.last_append_ms + idle_ms:
             state.last_append_ms = now_ms
-            return Decision(records=(MetadataRecord(NoOpRecord(), 0),))
+            # These records would use up the last space of a full disk, on which an idle node can otherwise stay.
+            if not state.sessions.has_full_dirs():
+                return Decision(records=(MetadataRecord(NoOpRecord(), 0),))
         return Decision()
 
     # --- commands ---------------------------------------------------------------------------------------------------

@@ -2,11 +2,14 @@
 
 from msgspec import Struct
 
+from ottla.model import Uuid
+
 
 class BrokerSession(Struct, kw_only=True):
     epoch: int
     last_contact_ms: int
     metadata_offset: int = -1
+    full_dirs: frozenset[Uuid] = frozenset()
     shutdown_offset: int | None = None
     """During a controlled shutdown: the metadata offset that all other brokers must reach before this one may stop."""
 
@@ -58,6 +61,10 @@ class BrokerSessions:
         """Return True if this controller has received a heartbeat in the broker's present session."""
         session = self._sessions.get(broker_id)
         return session is not None and session.metadata_offset >= 0
+
+    def has_full_dirs(self) -> bool:
+        """Return True if any broker has reported a full disk."""
+        return any(session.full_dirs for session in self._sessions.values())
 
     def expired(self, now_ms: int) -> list[int]:
         """Return the brokers whose session has expired, the one with the oldest heartbeat first."""

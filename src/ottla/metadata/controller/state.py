@@ -20,6 +20,7 @@ from ottla.metadata.image import (
     ClusterImage,
     ConfigResource,
     Endpoint,
+    PartitionImage,
     ResourceType,
 )
 from ottla.metadata.record import MetadataRecord
@@ -137,6 +138,18 @@ class ControllerState:
     def is_active(self, broker_id: int) -> bool:
         broker = self.image.brokers.get(broker_id)
         return broker is not None and broker.active
+
+    def has_room(self, partition: PartitionImage, replica: int) -> bool:
+        """Return False if the replica's broker has reported its disk as full."""
+        session = self.sessions.session(replica)
+        broker = self.image.brokers.get(replica)
+        if session is None or broker is None or not session.full_dirs:
+            return True
+        directory = partition.directory_of(replica)
+        if directory in broker.log_dirs:
+            return directory not in session.full_dirs
+        # The broker puts a new replica into a directory with room, if it has one.
+        return not session.full_dirs.issuperset(broker.log_dirs)
 
     def default_dir(self, broker_id: int) -> Uuid:
         """Return the log directory for a new replica on the broker."""

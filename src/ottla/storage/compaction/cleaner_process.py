@@ -11,6 +11,7 @@ The line ``stop`` ends a cleaning early. The end of the input ends the process, 
 process looks for both after every read and write.
 """
 
+import errno
 import os
 import select
 import sys
@@ -23,7 +24,7 @@ import msgspec
 from ottla.records.errors import CorruptRecord
 from ottla.storage.compaction.cleaner import CleaningPass, CleaningStuck
 from ottla.storage.compaction.cleaner_protocol import GO, STOP, Cleaned, CleaningOrder, Failed, Finished, Reply
-from ottla.storage.disk import Disk
+from ottla.storage.disk import Bytes, Disk
 from ottla.storage.errors import CorruptLogError
 
 NICENESS: Final = 10
@@ -33,6 +34,20 @@ PIPE_READ_BYTES: Final = 1 << 16
 
 class Stopped(Exception):
     """The broker has ended this cleaning."""
+
+
+class SparingDisk(Disk):
+    """Fails a write that would go below the floor of the reserve. The size of a cleaned segment is not known before,
+    and one that is much smaller than its sources is just what a full disk needs."""
+
+    def __init__(self, directory: str, reserve_bytes: int) -> None:
+        self.reserve_bytes = reserve_bytes
+        self._directory = directory
+
+    def write(self, fd: int, data: Bytes, position: int) -> None:
+        if self.spare_bytes(self._directory) < memoryview(data).nbytes:
+            raise OSError(errno.ENOSPC, "too little free space for the cleaned segment")
+        super().write(fd, data, position)
 
 
 class Orders:
@@ -104,7 +119,7 @@ def answer(out: int, reply: Reply) -> None:
 
 def _clean(order: CleaningOrder, orders: Orders, out: int) -> Finished | Failed:
     orders.limit(order.bytes_per_second_max)
-    work = CleaningPass(order.job, Disk(), orders.moved)
+    work = CleaningPass(order.job, SparingDisk(order.job.directory, order.reserve_bytes), orders.moved)
     try:
         end_offset = work.build_map()
         for group in work.groups():

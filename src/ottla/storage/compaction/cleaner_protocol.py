@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.model.disk_reserve import AUTOMATIC
 from ottla.records.last_record import LastRecord
 from ottla.storage.segments.txn_index import AbortedTransaction
 
@@ -65,10 +66,11 @@ class CleanedSegment(Struct, frozen=True, kw_only=True):
 
 
 class CleaningOrder(Struct, frozen=True, kw_only=True):
-    """A job, and the number of bytes that it may read and write each second."""
+    """A job, the number of bytes that it may read and write each second, and ``ottla.disk.reserve.bytes``."""
 
     job: CleaningJob
     bytes_per_second_max: float
+    reserve_bytes: int = AUTOMATIC
 
 
 class Cleaned(Struct, frozen=True, kw_only=True, tag=True):

@@ -4,6 +4,7 @@ from msgspec import Struct
 
 from ottla.model import TopicPartition, Uuid
 from ottla.storage.log_store import LogStore
+from ottla.wire.disk_status import BrokerDisks
 
 
 class LogSize(Struct, frozen=True, kw_only=True):
@@ -24,6 +25,13 @@ class LogDirectoryDescription(Struct, frozen=True, kw_only=True):
     usable_bytes: int
     cordoned: bool
     logs: tuple[LogSize, ...]
+
+
+def describe_disks(store: LogStore) -> BrokerDisks:
+    """Return the last measurements of the disks. On the event loop."""
+    statuses = {directory: directory.reserve.status() for directory in store.all_online()}
+    logs = [statuses.pop(directory) for directory in store.directories if directory in statuses]
+    return BrokerDisks(logs=logs, metadata=next(iter(statuses.values()), None))
 
 
 def describe_directories(store: LogStore) -> list[LogDirectoryDescription]:

@@ -1,4 +1,4 @@
-"""One log directory of ``log.dirs``: its lock, its identity, its checkpoints and its failure."""
+"""One log directory of ``log.dirs``: its lock, its identity, its checkpoints, its reserve and its failure."""
 
 import os
 from collections.abc import Mapping
@@ -20,6 +20,7 @@ from ottla.storage.directories.checkpoint_files import (
     write_offsets,
     write_running,
 )
+from ottla.storage.directories.reserve import Reserve
 from ottla.storage.disk import Disk
 from ottla.storage.errors import LogDirectoryError
 from ottla.storage.file_names import (
@@ -58,6 +59,7 @@ class LogDirectory:
 
         Always current, unlike the other offsets, which were loaded.
         """
+        self.reserve = Reserve(disk, path)
         self._lock = -1
 
     @classmethod
@@ -69,6 +71,7 @@ class LogDirectory:
         directory = cls(disk, path)
         disk.sync_new_names(disk.make_directories(path))
         directory._take_lock()
+        directory.reserve.open()
         try:
             directory._identify(cluster_id, node_id, rng)
             directory._read_checkpoints()
@@ -173,6 +176,7 @@ class LogDirectory:
     def unlock(self) -> None:
         with self.checkpointing:
             if self._lock >= 0:
+                self.reserve.close()
                 self.disk.close(self._lock)
                 self._lock = -1
 

@@ -293,8 +293,7 @@ class KeyIndex:
         if inputs is None or (self._merges and 2 * entry_count(inputs) >= entry_count(self._merges[-1].inputs)):
             return
         writer = self._files.writer(merged_header(inputs))
-        _, usable = self._log.disk.usage(self._log.directory)
-        if usable >= 2 * writer.run.size:
+        if self._log.disk.spare_bytes(self._log.directory) >= 2 * writer.run.size:
             self._merges.append(Merge(inputs, writer))
         elif not self._merge_lacks_space:
             # A merge must not take the last space from appends. Buffers and smaller merges are still written.

@@ -5,6 +5,7 @@ opens its files on first use. The active segment keeps the positions of its late
 at the end of the log is served without a system call.
 """
 
+import errno
 import os
 from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
@@ -426,6 +427,8 @@ class Segment:
 
     def pad(self, count: int) -> None:
         """Pad the file with ``count`` bytes behind the batches. Raises ``OSError`` as ``append`` does."""
+        if self._disk.spare_bytes(self.directory) < count:
+            raise OSError(errno.ENOSPC, "too little free space for padding")
         self._write_at_end(FILLER * count)
         self.filled_to = max(self.filled_to, self.size + count)
 

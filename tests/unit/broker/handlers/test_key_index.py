@@ -121,7 +121,9 @@ class Topic:
         self.partition.append_marker(ProducerMarker(producer, 0, end, 0), NOW)
 
     def replicate(self, offset=None):
-        fetch = SimpleNamespace(fetch_offset=offset or self.partition.log.log_end_offset, log_start_offset=0)
+        fetch = SimpleNamespace(
+            fetch_offset=offset or self.partition.log.log_end_offset, log_start_offset=0, max_bytes=1
+        )
         self.partition.record_fetch(fetch, FOLLOWER, -1, NOW)
 
     async def pages(self, key, cursors, **fields):

@@ -271,6 +271,7 @@ def test_with_a_follower_in_sync_auto_waits_for_the_follower_not_the_disk(make_b
         class Target:
             fetch_offset = 1
             log_start_offset = 0
+            max_bytes = 1000
 
         partition.record_fetch(Target, 2, 7, bench.clock.now_ms())
         assert waiting.done()
@@ -445,6 +446,7 @@ def test_a_new_term_of_the_same_leader_keeps_the_high_watermark(make_bench, one_
         class Target:
             fetch_offset = 1
             log_start_offset = 0
+            max_bytes = 1000
 
         partition.record_fetch(Target, 2, 7, bench.clock.now_ms())
         assert partition.high_watermark == 1
