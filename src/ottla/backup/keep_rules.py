@@ -40,18 +40,14 @@ def kept_by_rules(moments: Sequence[int], rules: KeepRules, now_ms: int) -> set[
     return kept
 
 
-def last_before_loss(points: Iterable[Point]) -> set[int]:
-    """Return the moments after which a topic is gone, or a partition is offline.
+def last_with_topic(points: Iterable[Point]) -> set[int]:
+    """Return the moments after which a topic is gone. No other point has its last records."""
+    return {point.moment_ms for point, successor in pairwise(points) if not _topics(point) <= _topics(successor)}
 
-    No other point can stand in for such a one: it has the last records of the topic, or the last whole transactions.
-    """
-    moments = set()
-    for point, successor in pairwise(points):
-        has_lost_topic = not _topics(point) <= _topics(successor)
-        has_lost_partition = not offline_partitions(successor.topics).keys() <= offline_partitions(point.topics).keys()
-        if has_lost_topic or has_lost_partition:
-            moments.add(point.moment_ms)
-    return moments
+
+def last_with_partition(newest: Point) -> set[int]:
+    """Return the moments after which partitions went offline that still are. No later point has whole transactions."""
+    return set(offline_partitions(newest.topics).values())
 
 
 def _topics(point: Point) -> set[tuple[str, str]]:

@@ -24,7 +24,7 @@ from msgspec.structs import replace
 
 from ottla.backup.errors import BackupError, DamageError
 from ottla.backup.journal import EntrySummary, Journal
-from ottla.backup.keep_rules import KeepRules, kept_by_rules, last_before_loss
+from ottla.backup.keep_rules import KeepRules, kept_by_rules, last_with_partition, last_with_topic
 from ottla.backup.layout import (
     CHUNKS,
     SLICE_LISTS,
@@ -111,12 +111,14 @@ def _plan(journal: Journal, rules: KeepRules, now_ms: int) -> PrunePlan:
     oldest = bisect_left(moments, min(by_rules, default=0))
     kept_moments = set(by_rules)
     if len(by_rules) < len(moments) - oldest:
-        kept_moments |= last_before_loss(journal.points[oldest:])
+        kept_moments |= last_with_topic(journal.points[oldest:])
+    if moments:
+        kept_moments |= last_with_partition(journal.points[-1]).intersection(moments)
     kept = [entry for entry in journal.entries if entry.moment_ms in kept_moments]
     removed = [moment for moment in moments if moment not in kept_moments]
     if not removed:
         base = journal.base
-    elif len(removed) == oldest and kept[0].number >= journal.base:
+    elif removed == moments[: len(removed)] and kept[0].number >= journal.base:
         base = kept[0].number
     else:
         base = kept[-1].number

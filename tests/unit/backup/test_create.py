@@ -232,6 +232,7 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
             second = await backup.create()
         with backup.store() as store:
             await prune(store, await plan_prune(store, KeepRules(newest=1), 0))
+            assert (await store.read_journal()).moments == [first.moment_ms, second.moment_ms]
         assert await backup.values(second, TOPIC) == [b"first", b"second"]
         assert state_of(second, TOPIC).cut_offset == 4, "the marker is below the cut"
         assert await backup.values(second, "lonely") == [b"first"]
