@@ -16,7 +16,7 @@ from harness.secured import AUTHORIZER
 from harness.tiering import FIRST_MS, PARTITION, TOPIC, Tiered, eventually, tiered, value_of
 from ottla.backup import requests
 from ottla.backup import store as store_module
-from ottla.backup.create import copies, offline, points, samples, writer
+from ottla.backup.create import copies, offline, points, samples, transactions, writer
 from ottla.backup.create.announcement import Announcer
 from ottla.backup.create.copier import Copier
 from ottla.backup.create.points import PointMaker
@@ -212,6 +212,7 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
     use_quick_keys(monkeypatch)
     monkeypatch.setattr(DirectoryBucket, "create_async", DirectoryBucket.put_async)
     monkeypatch.setattr(offline, "LEADER_SECONDS", 0)
+    monkeypatch.setattr(transactions, "REPLICATION_SECONDS", 0.1)
     async with backed_up(tmp_path, count=3, replicas=3) as (cluster, backup):
         backup.key = b"key"
         await cluster.admin.create_topics([NewTopic(name, assignment={0: [3]}) for name in ("lonely", "debug")])
@@ -249,6 +250,23 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
         assert await backup.values(third, "lonely") == [b"first", b"second"]
         assert (third.missed, third.excluded_topics) == (None, ("debug",))
         assert "lonely" not in " ".join(await restore(third))
+
+
+async def test_a_log_that_its_leader_cannot_open_is_offline(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(offline, "LEADER_SECONDS", 0)
+    async with backed_up(tmp_path) as (cluster, backup):
+        await cluster.admin.create_topic("damaged", partitions=1)
+        async with Producer(cluster.bootstrap) as producer:
+            await producer.send("damaged", b"copied")
+        first = await backup.create()
+        await cluster.stop(1)
+        (cluster.directory / "1/damaged-0/partition.metadata").write_text("garbage")
+        await cluster.start(1)
+        await eventually(cluster.leader_id)
+        await send(cluster, b"new")
+        point = await backup.create()
+        assert offline_partitions(point.topics) == {("damaged", 0): first.moment_ms}
+        assert (await backup.values(point, "damaged"), await backup.values(point, TOPIC)) == ([b"copied"], [b"new"])
 
 
 async def test_a_run_writes_nothing_with_a_key_that_does_not_fit(

@@ -289,3 +289,29 @@ def test_markers_that_fit_no_decision_are_refused() -> None:
     cluster, found = simulate(1, Conditions(raise_epochs=False, skew_ms=600_000))
     with pytest.raises(CutError, match="cannot be restored whole"):
         plan_for(cluster, found[1])
+
+
+@pytest.mark.parametrize("seed", seeds.several(8))
+def test_transactions_are_whole_in_the_partitions_that_were_not_offline(seed: int) -> None:
+    cluster, _ = simulate(seed, Conditions(raise_epochs=False), interval_ms=100)
+    first, _, last = cluster.points
+    name, index = offline = Random(seed).choice(INPUTS)
+    (copied,) = [topic.partitions[index] for topic in first.topics if topic.name == name]
+    state = replace(copied, cut_offset=copied.end_offset, complete_until_ms=first.moment_ms)
+    topics = tuple(
+        replace(topic, partitions=(*topic.partitions[:index], state, *topic.partitions[index + 1 :]))
+        if topic.name == name
+        else topic
+        for topic in last.topics
+    )
+
+    def restored(point: Point) -> Counter[int]:
+        plan = plan_for(cluster, choose_target([point], None))
+        online = [committed_records(cluster, plan, partition) for partition in {*INPUTS, *OUTPUTS} - {offline}]
+        return Counter(value.transaction for records in online for value in records.values())
+
+    found = restored(replace(last, topics=topics))
+    whole = restored(last)
+    for number, outcome in enumerate(cluster.outcomes):
+        is_required = outcome.decided_ms is not None and outcome.decided_ms < last.moment_ms
+        assert found[number] == whole[number] or not (found[number] or is_required)

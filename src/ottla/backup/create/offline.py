@@ -36,7 +36,7 @@ class OfflinePartitions:
         if len(offline) == sum(len(topic.leaders) for topic in topics.values()):
             waiting = offline
         if waiting:
-            raise TryAgain(f"{min(waiting)} has no leader")
+            raise TryAgain(f"{min(waiting)} is offline")
 
     def state_of(self, partition: TopicPartition, topic_id: str, copies: Copies) -> PartitionState:
         """Return all that the backup has of an offline partition. All of it precedes the new point's moment."""

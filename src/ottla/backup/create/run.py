@@ -64,6 +64,7 @@ class Creator:
     async def create_point(self) -> Point:
         """Add a restore point. Raises ``BackupError``, and ``KafkaError`` if that is not retriable."""
         self._source.denied.clear()
+        self._source.damaged.clear()
         had_refused = self._store.refuses_conditions
         retries = _RetryTimeout(self._options.timeout_seconds, self._observer)
         while True:

@@ -59,6 +59,8 @@ class Source:
         """The topics of the latest metadata, including those that are not copied."""
         self.offline: set[TopicPartition] = set()
         """The partitions of all those topics that have no leader."""
+        self.damaged: dict[TopicPartition, Leader] = {}
+        """The partitions whose leader cannot open their logs. They count as having none until it changes."""
         self.selection = ALL_TOPICS
 
     async def topics(self) -> Topics:
@@ -78,6 +80,9 @@ class Source:
             if (response.cluster_id or "") != self.cluster_id:
                 raise BackupError(f"a broker belongs to cluster {response.cluster_id}, not to {self.cluster_id}")
         topics = merge_metadata(responses)
+        for (name, index), leader in self.damaged.items():
+            if name in topics and topics[name].leaders.get(index) == leader:
+                topics[name].leaders[index] = Leader(leader.epoch, -1)
         self.all_names = set(topics)
         self.offline = leaderless(topics)
         names = sorted(topics.keys() - NOT_COPIED - self.denied)
@@ -113,12 +118,17 @@ class Source:
         peer = await self.cluster.peer(node_id)
         response = await peer.request(ApiKey.LIST_OFFSETS, ListOffsetsRequest(replica_id=-1, topics=listed))
         found = {}
+        failure = None
         for topic in response.topics:
             for result in topic.partitions:
                 partition = TopicPartition(topic.name, result.partition_index)
+                if result.error_code == ErrorCode.KAFKA_STORAGE_ERROR:
+                    self.damaged[partition] = topics[topic.name].leaders[partition.partition]
                 if result.error_code:
-                    raise TryAgain(f"{partition}: {ErrorCode.of(result.error_code).name}")
+                    failure = f"{partition}: {ErrorCode.of(result.error_code).name}"
                 found[partition] = result.offset
+        if failure is not None:
+            raise TryAgain(failure)
         for partition in partitions:
             if found.get(partition, -1) < 0:
                 raise TryAgain(f"broker {node_id} has returned no offset for {partition}")

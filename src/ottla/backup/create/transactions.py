@@ -23,6 +23,8 @@ from ottla.wire.messages.list_transactions_request import ListTransactionsReques
 DECIDED: Final = ("PrepareCommit", "PrepareAbort")
 MARKER_SECONDS: Final = 10.0
 """Markers that take longer are waiting for a leader, so the attempt's metadata is stale."""
+REPLICATION_SECONDS: Final = 1.0
+"""A leader counts a marker as written before its followers have it, and so before the high watermark passes it."""
 
 
 async def wait_for_markers(cluster: Cluster, topics: Topics, offline: set[TopicPartition]) -> None:
@@ -44,17 +46,25 @@ async def _wait_on(cluster: Cluster, node_id: int, topics: Topics, offline: set[
     loop = asyncio.get_running_loop()
     deadline = loop.time() + MARKER_SECONDS
     backoff = Backoff(0.002, 0.2)
+    has_stuck = False
     while waiting:
         if loop.time() > deadline:
             raise TryAgain(f"the transaction of {min(waiting)!r} is decided, but lacks markers")
         await asyncio.sleep(backoff.next_seconds())
         still_decided = await _decided(peer, list(waiting))
+        stuck = {
+            name
+            for name, state in still_decided.items()
+            if not offline.isdisjoint(_partitions(state)) and not await _is_open_in(cluster, topics, state)
+        }
+        has_stuck = has_stuck or bool(stuck)
         waiting = {
             name: state
             for name, state in still_decided.items()
-            if _identity(state) == _identity(waiting[name])
-            and (offline.isdisjoint(_partitions(state)) or await _is_open_in(cluster, topics, state))
+            if name not in stuck and _identity(state) == _identity(waiting[name])
         }
+    if has_stuck:
+        await asyncio.sleep(REPLICATION_SECONDS)
 
 
 async def _decided(peer: Peer, names: list[str]) -> dict[str, TransactionState]:
