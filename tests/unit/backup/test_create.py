@@ -2,6 +2,7 @@
 
 import asyncio
 import shutil
+import time
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import aclosing, asynccontextmanager
 from pathlib import Path
@@ -34,6 +35,7 @@ from ottla.model.backup_status import BackupStatus
 from ottla.net.peer import Peer
 from ottla.records.batch import iter_headers
 from ottla.records.builder import build_batch
+from ottla.records.reader import read_all_records
 from ottla.runtime.buckets.directory import DirectoryBucket
 from ottla.runtime.object_store import NotImplementedByStoreError, ObjectStoreError
 from ottla.wire.apis import ApiKey
@@ -267,6 +269,28 @@ async def test_a_log_that_its_leader_cannot_open_is_offline(tmp_path: Path, monk
         point = await backup.create()
         assert offline_partitions(point.topics) == {("damaged", 0): first.moment_ms}
         assert (await backup.values(point, "damaged"), await backup.values(point, TOPIC)) == ([b"copied"], [b"new"])
+
+
+async def test_the_moment_of_a_thinned_point_is_restored_with_records_that_no_remaining_point_has(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    use_quick_keys(monkeypatch)
+    async with backed_up(tmp_path) as (cluster, backup):
+        backup.key = b"key"
+        moments = []
+        for number, day in enumerate((0, 1, 1, 1)):
+            now_ms = FIRST_MS + day * DAY_MS + number * 600_000
+            await cluster.produce(build_batch([(now_ms - 1000, None, value_of(number))]))
+            if number == 3:
+                await cluster.admin.delete_records({PARTITION: 3})
+            backup.clock_ahead_ms = now_ms - time.time_ns() // 1_000_000
+            moments.append((await backup.create(selection=TopicSelection(include=(TOPIC,)))).moment_ms)
+    with backup.store() as store:
+        await prune(store, await plan_prune(store, KeepRules(periods={"daily": 2}), 0))
+        assert (await store.read_journal()).moments == [moments[0], moments[3]]
+        await (await prepare_restore(store, Request(data=str(tmp_path / "data"), at_ms=moments[1]))).run()
+    (segment,) = (tmp_path / "data" / str(PARTITION)).glob("*.log")
+    assert [record.value for record in read_all_records(segment.read_bytes())] == [value_of(0), value_of(1)]
 
 
 async def test_a_run_writes_nothing_with_a_key_that_does_not_fit(
