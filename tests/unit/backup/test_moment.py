@@ -178,6 +178,18 @@ async def test_a_new_query_whose_input_was_trimmed_begins_at_its_start_offsets(s
     assert (shop.values("totals"), shop.restored.offsets) == ([], {("sum", "orders"): 1})
 
 
+async def test_a_query_from_after_the_moment_takes_nothing_back(shop: Shop) -> None:
+    payments = shop.backup.topic("payments")
+    await shop.backup.write()
+    transact(6, 100, payments)
+    repartition = shop.backup.topic("faulty-by-user-repartition")
+    transact(7, 600, repartition, payments)
+    shop.commit("faulty", "orders", 1, 600, producer_id=7)
+    repartition.start = repartition.end
+    assert await shop.restore() == {"topic_left_out": ["faulty-by-user-repartition"]}
+    assert shop.values("payments") == [100]
+
+
 async def test_transactions_that_cannot_be_told_apart_go_back_alone(shop: Shop) -> None:
     orders, left, right = map(shop.backup.topic, ("orders", "left", "right"))
     shop.backup.topic(TRANSACTION_STATE, COMPACT)

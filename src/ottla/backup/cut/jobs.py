@@ -58,19 +58,19 @@ class Jobs:
         for topic in topics:
             if (owner := _owner_of(topic, survey.groups)) is not None:
                 internal[owner].add(topic)
-        self._jobs = [
-            self._job(name, group.producers, internal[name])
-            for name, group in survey.groups.items()
-            if group.producers or name in internal
-        ]
-
-    def topics_in_use(self) -> set[str]:
-        """Return the topics that the jobs of the moment need, also if they have used them only later."""
-        topics = set()
-        for job in self._jobs:
-            if job.group is not None and self._survey.groups[job.group].existed:
-                topics |= job.internal_topics | job.outputs | self._survey.groups[job.group].inputs
-        return topics
+        self.needed_topics: set[str] = set()
+        """The topics of the jobs of the moment, also those that they have used only later."""
+        self.later_topics: set[str] = set()
+        """The repartition and changelog topics of the jobs that began after the moment."""
+        self._jobs: list[Job] = []
+        compacted = survey.compacted_coordinators()
+        for name, group in survey.groups.items():
+            if not group.existed and group.coordinator not in compacted:
+                self.later_topics |= internal[name]
+            elif group.producers or internal[name]:
+                job = self._job(name, group.producers, internal[name])
+                self._jobs.append(job)
+                self.needed_topics |= job.internal_topics | job.outputs | group.inputs
 
     def rollback(
         self, lost_topics: AbstractSet[str], lost_coordinators: AbstractSet[int], undecided: AbstractSet[int]

@@ -192,9 +192,13 @@ class Survey:
             if is_new:
                 group.coordinator = partition.partition
             decoded = decode_record(record.key or b"", record.value)
-            if not isinstance(decoded, OffsetRecord) or decoded.value is None:
+            if not isinstance(decoded, OffsetRecord):
                 continue
             consumed = TopicPartition(decoded.key.topic, decoded.key.partition)
+            if decoded.value is None:
+                if is_earlier:
+                    group.at_moment.pop(consumed, None)
+                continue
             if is_earlier:
                 group.at_moment[consumed] = decoded.value.offset
             else:

@@ -7,12 +7,12 @@ these two, the change precedes the moment only if something has used it by then.
 import itertools
 from collections import defaultdict
 from collections.abc import Mapping
-from collections.abc import Set as AbstractSet
 from typing import Final
 
 from msgspec.structs import replace
 
 from ottla.backup.cut.derived import find_later_output
+from ottla.backup.cut.jobs import Jobs
 from ottla.backup.cut.survey import Survey
 from ottla.backup.cut.target import Target, partitions_of, with_topics
 from ottla.backup.deviations import Cause
@@ -25,16 +25,11 @@ LOSSES: Final = (Cause.OFFLINE, Cause.DELETED, Cause.NOT_COPIED, Cause.COMPACTED
 _FIRST_UNUSED_LOG_ID: Final = 2**62
 
 
-def topics_at_moment(
-    target: Target, survey: Survey, in_use: AbstractSet[str], seams: Mapping[TopicPartition, int]
-) -> Target:
-    """Return the target with the topics of the moment.
-
-    ``in_use`` are the topics of its jobs, and ``seams`` the offsets at which two copies of a partition were joined.
-    """
+def topics_at_moment(target: Target, survey: Survey, jobs: Jobs, seams: Mapping[TopicPartition, int]) -> Target:
+    """Return the target with the topics of the moment. ``seams`` are the offsets at which copies were joined."""
     derived = {partition: found.derived for partition, found in survey.partitions.items() if found.earlier_writers}
     survey.later_output, suspects = find_later_output(derived)
-    chooser = _Chooser(target, survey, in_use)
+    chooser = _Chooser(target, survey, jobs)
     target = with_topics(target, chooser.topics())
     states = partitions_of(target.topics)
     ceilings = dict(target.ceilings)
@@ -54,12 +49,12 @@ def topics_at_moment(
 
 
 class _Chooser:
-    def __init__(self, target: Target, survey: Survey, in_use: AbstractSet[str]) -> None:
+    def __init__(self, target: Target, survey: Survey, jobs: Jobs) -> None:
         assert target.interval is not None
         self.deviations: dict[Cause, set[str]] = defaultdict(set)
         self._interval = target.interval
         self._survey = survey
-        self._in_use = in_use
+        self._jobs = jobs
         self._candidates = {topic.name: topic for topic in target.topics}
         earlier = target.interval.earlier
         self._earlier = {topic.name: topic for topic in earlier.topics} if earlier else {}
@@ -120,7 +115,8 @@ class _Chooser:
             return self._copy_of(name, None, after)
         found = [self._survey.partitions[TopicPartition(name, index)] for index in range(len(topic.partitions))]
         is_complete = not any(after.start_offsets) and not any(partition.lacks_records for partition in found)
-        if any(after.end_offsets) and is_complete and name not in self._in_use and not is_state_topic(name):
+        is_needed = name in self._jobs.needed_topics or is_state_topic(name)
+        if name in self._jobs.later_topics or (any(after.end_offsets) and is_complete and not is_needed):
             self.deviations[Cause.TOPIC_LEFT_OUT].add(name)
             return None
         self.deviations[Cause.TOPIC_KEPT].add(name)
@@ -154,7 +150,11 @@ class _Chooser:
         if topic.topic_id != self._id_of_candidate(topic.name):
             return []
         partitions = [TopicPartition(topic.name, index) for index in range(len(topic.partitions))]
-        return [p.partition for p in partitions if self._survey.partitions[p].is_used or p in self._committed]
+        return [
+            partition.partition
+            for partition in partitions
+            if self._survey.partitions[partition].is_used or partition in self._committed
+        ]
 
     def _id_of_candidate(self, name: str) -> str | None:
         return self._candidates[name].topic_id if name in self._candidates else None

@@ -56,7 +56,7 @@ class MomentReader:
             target = between(earlier, later, target.moment_ms)
         survey = await self._survey(target, all_topics)
         jobs = Jobs(survey, {topic.name for topic in (*target.topics, *target.point.topics)})
-        target = topics_at_moment(target, survey, jobs.topics_in_use(), seams)
+        target = topics_at_moment(target, survey, jobs, seams)
         lost_topics = {topic for cause in LOSSES for topic in target.deviations.get(cause, ())}
         undecided: set[int] = set()
         while True:
