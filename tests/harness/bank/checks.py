@@ -31,7 +31,7 @@ class Case(Struct, frozen=True, kw_only=True):
     limit_ms: int
     """Nothing that began after this time may be restored."""
     transfers_ms: int
-    """Replaces ``moment_ms`` for the transfers. It is earlier if the restore has said that the clerks go back."""
+    """Replaces ``moment_ms`` for the transfers. It is earlier if the restore has said that some are missing."""
     lacks_latest: bool
     """True if the restore has said that compaction has replaced values of the moment before they were copied."""
 

@@ -56,15 +56,16 @@ class Evidence(Struct, frozen=True, kw_only=True):
     seed: int
 
     def case(self, restore: Restore) -> checks.Case:
-        fallen_back = restore.deviations.get("job_falls_back", ())
+        named = restore.deviations
+        lacks_transfers = books.RECEIPTS in (*named.get("job_falls_back", ()), *named.get("last_transaction", ()))
         return checks.Case(
             restored=read_restored(restore.home),
             source=self.source,
             diary=self.diary,
             moment_ms=restore.moment_ms,
             limit_ms=restore.limit_ms,
-            transfers_ms=restore.earlier_ms if books.RECEIPTS in fallen_back else restore.moment_ms,
-            lacks_latest=books.LATEST in restore.deviations.get("compacted", ()),
+            transfers_ms=restore.earlier_ms if lacks_transfers else restore.moment_ms,
+            lacks_latest=books.LATEST in named.get("compacted", ()),
         )
 
     def reopen(self, restore: Restore, case: checks.Case) -> dict[str, list[str]]:

@@ -153,7 +153,8 @@ def targets_in_long_outages(cluster: Cluster) -> list[Target]:
             if record.timestamp - previous_ms.get(record.key, record.timestamp) > 430_000:
                 moments.append(record.timestamp - 70_000)
             previous_ms[record.key] = record.timestamp
-    return [choose_target(cluster.points[-1:], moment_ms) for moment_ms in moments]
+    last = cluster.points[-1]
+    return [choose_target([last], min(moment_ms, last.moment_ms)) for moment_ms in moments]
 
 
 @pytest.mark.parametrize("seed", [2, 5])

@@ -151,6 +151,20 @@ async def test_a_job_whose_commits_were_compacted_goes_back_with_its_output(shop
     assert shop.restored.offsets == {("audit", "orders"): 1}
 
 
+async def test_a_transaction_that_was_open_at_the_earlier_point_is_not_split_by_a_job(shop: Shop) -> None:
+    shared, receipts, repartition = map(shop.backup.topic, ("shared", "receipts", "sum-by-user-repartition"))
+    for log in (shared, receipts):
+        log.append_in_transaction(6, (None, b"1"))
+    await shop.backup.write()
+    for log in (shared, receipts):
+        log.end_transaction(6, committed=True, at_ms=ms(50))
+    transact(7, 100, repartition, shared)
+    shop.commit("sum", "orders", 1, 100, producer_id=7)
+    repartition.start = repartition.end
+    assert "receipts" in (await shop.restore())["job_falls_back"]
+    assert shop.values("shared") == shop.values("receipts") == []
+
+
 async def test_a_source_connector_goes_back_with_its_compacted_offsets(shop: Shop) -> None:
     orders, rows = map(shop.backup.topic, ("orders", "rows"))
     offsets = shop.backup.topic("connect-offsets", COMPACT)
@@ -186,7 +200,7 @@ async def test_a_query_from_after_the_moment_takes_nothing_back(shop: Shop) -> N
     transact(7, 600, repartition, payments)
     shop.commit("faulty", "orders", 1, 600, producer_id=7)
     repartition.start = repartition.end
-    assert await shop.restore() == {"topic_left_out": ["faulty-by-user-repartition"]}
+    assert (await shop.restore())["topic_left_out"] == ["faulty-by-user-repartition"]
     assert shop.values("payments") == [100]
 
 

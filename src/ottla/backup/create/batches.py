@@ -106,9 +106,9 @@ def _take(records: memoryview, start_offset: int, end_offset: int) -> Batches | 
         raise _OlderFormat  # Such a message can be shorter than the header of a batch.
     if expected == start_offset:
         return None
-    last_batch = None if last < 0 else _describe(read_header(records, last))
+    last_batch = None if last < 0 else describe(read_header(records, last))
     return Batches(records[first:position], expected, has_holes, last_batch)
 
 
-def _describe(header: BatchHeader) -> LastBatch:
+def describe(header: BatchHeader) -> LastBatch:
     return LastBatch(header.base_offset, header.next_offset, header.partition_leader_epoch, header.crc)

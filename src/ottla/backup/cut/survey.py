@@ -89,9 +89,12 @@ class PartitionSurvey:
                 continue
             batch = batches[position : position + header.size]
             self._check_offsets(header)
-            self.writers.add(header.producer_id)
             if header.is_control:
                 self.transactions.add(header.producer_id)
+                if header.producer_id not in self.writers:
+                    # Its transaction began before the earlier point.
+                    self.earlier_transactions.add(header.producer_id)
+            self.writers.add(header.producer_id)
             if self.partition.topic == CONSUMER_OFFSETS:
                 self._survey.read_groups(self.partition, batch, header)
             if header.base_offset < self._ceiling:

@@ -16,7 +16,7 @@ from typing import NamedTuple
 
 from msgspec.structs import replace
 
-from ottla.backup.create.batches import Comparison, compare
+from ottla.backup.create.batches import Comparison, compare, describe
 from ottla.backup.cut import Planner, Target
 from ottla.backup.cut.errors import UndecidedError
 from ottla.backup.cut.fallback import with_fallback
@@ -25,7 +25,7 @@ from ottla.backup.cut.survey import PartitionSurvey, Survey
 from ottla.backup.cut.target import at_point, between, partitions_of
 from ottla.backup.cut.topics import LOSSES, topics_at_moment
 from ottla.backup.journal import Journal
-from ottla.backup.layout import LastBatch, PartitionState, Point
+from ottla.backup.layout import PartitionState, Point
 from ottla.backup.store import BackupStore
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import INTERNAL_TOPICS, SHARE_GROUP_STATE
@@ -93,8 +93,8 @@ class MomentReader:
         other = await self._batch_at(after.log_id, before.end_offset - 1)
         if last is None or other is None:
             return True
-        known = LastBatch(last.base_offset, last.next_offset, last.partition_leader_epoch, last.crc)
-        return compare(known, other) is not Comparison.DIVERGED
+        # Either copy may be from a replica whose cleaner had rewritten the batch.
+        return {compare(describe(last), other), compare(describe(other), last)} != {Comparison.DIVERGED}
 
     async def _batch_at(self, log_id: int, offset: int) -> BatchHeader | None:
         for log_slice in self._journal.covering(log_id, offset, offset + 1):
