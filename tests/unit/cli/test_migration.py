@@ -83,6 +83,12 @@ def test_a_node_that_is_joining_or_leaving_comes_first() -> None:
     assert next_step(migration, cluster) == RemoveNode(node=stopped, is_last_broker=False)
 
 
+def test_a_migration_that_has_not_begun_follows_the_size_of_the_cluster() -> None:
+    nodes = [member(node_id, "kafka") for node_id in (1, 2, 3)]
+    abandoned = migration_of(membership(nodes[:1]), "ottla")
+    assert migration_of(membership(nodes, defaults=[abandoned.key]), "ottla").brokers == 3
+
+
 def successor(node: Member, target: Product, place: Place) -> str:
     cluster = membership([node, member(2, OTHER[target]), member(3, OTHER[target])])
     step = AddNode(replaces=node, is_broker=True, is_controller=True)

@@ -104,9 +104,10 @@ def migration_of(cluster: Membership, target: Product) -> Migration:
         for member in cluster.members.values()
         if member.broker is None and member.node_id not in cluster.decommissioned
     )
-    if stored is not None and stored.target == target:
-        return stored
-    if stored is not None:
+    # Until a new node has joined, the cluster may still change its size.
+    if stored is not None and stored.new_nodes(cluster):
+        if stored.target == target:
+            return stored
         added = controllers - stored.old_controllers
         return Migration(target=target, brokers=stored.brokers, voters=stored.voters, old_controllers=added)
     brokers = [member for member in cluster.brokers if member.product != target]
