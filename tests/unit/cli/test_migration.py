@@ -137,6 +137,7 @@ OTTLA = membership([member(1)])
     ("cluster", "target", "contents", "expected"),
     [
         (membership(KAFKA.brokers, features={"kraft.version": 0}), "ottla", NO_TOPICS, "static"),
+        (membership(OTTLA.brokers, features={"kraft.version": 0}), "kafka", NO_TOPICS, "no controller listener"),
         (membership(KAFKA.brokers, features={"metadata.version": 99}), "ottla", NO_TOPICS, "metadata.version=99"),
         (membership(KAFKA.brokers, features={"vendor.version": 1}), "ottla", NO_TOPICS, "vendor.version=1"),
         (membership([*KAFKA.brokers, member(2, is_running=False)]), "ottla", NO_TOPICS, "not running"),

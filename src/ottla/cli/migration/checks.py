@@ -68,9 +68,10 @@ def _provider(cluster: Membership) -> Iterator[HealthRow]:
 
 
 def _quorum(cluster: Membership) -> Iterator[HealthRow]:
-    if not any(voter.vote is not None and voter.vote.listeners for voter in cluster.voters) and any(
-        member.product == "ottla" and not member.setting("controller.quorum.voters") for member in cluster.voters
-    ):
+    is_standalone = any(
+        voter.product == "ottla" and not voter.setting("controller.quorum.voters") for voter in cluster.voters
+    )
+    if cluster.is_static and is_standalone:
         fix = f"restart it with -c {BOOTSTRAP_SERVERS}=HOST:PORT, where PORT is its client port plus one."
         yield problem("quorum", "the node has no controller listener at which others could join it", fix)
     elif cluster.is_static:
