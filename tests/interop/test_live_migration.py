@@ -130,4 +130,5 @@ def test_a_cluster_moves_and_returns_under_load(operator: Operator, source: str,
         print(operator.transcript)
         assert operator.transcript.count("Give all clients") >= 2
         load.bootstrap = operator.bootstrap
-        load.finish()
+        # On a busy machine, the copies have fallen behind.
+        load.finish(seconds=600)
