@@ -28,9 +28,9 @@ async def start_node(node: "Node | ControllerNode", stop: asyncio.Event) -> int 
         return None if await _start_unless_stopped(node, stop) else 0
     except Decommissioned:
         node_id = node.config.node_id
-        _announce_departure(node.config)
         say(f"error: node {node_id} was decommissioned")
         say(f"fix: use another node.id and an empty directory, or run `ottla cluster recommission {node_id}` first.")
+        _announce_departure(node.config)
         return 1
     except MetricsAddressError as error:
         say(f"error: cannot serve metrics on {error.strerror}")
