@@ -156,6 +156,7 @@ nav:
       - Clusters:
           - Run a cluster: operate/run-a-cluster.md
           - Maintain a cluster: operate/maintain-a-cluster.md
+          - Keep a cluster balanced: operate/balance-a-cluster.md
           - Grow into a cluster: operate/grow-a-cluster.md
       - Watch and limit:
           - Web console: operate/console.md

@@ -29,9 +29,9 @@ SERVICES = ("registry", "connect", "sql", "console")
 PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "analytics", "services", "formats", "operations")
 """The packages above the client. A change to one of them needs only some suites."""
 CORE = (
-    "broker", "client", "config", "groups", "keys", "masking", "metadata", "model", "net", "quorum", "re2", "records",
-    "replication", "runtime", "security", "settings", "shares", "storage", "testing", "tiering", "transactions",
-    "wire",
+    "balancing", "broker", "client", "config", "groups", "keys", "masking", "metadata", "model", "net", "quorum", "re2",
+    "records", "replication", "runtime", "security", "settings", "shares", "storage", "testing", "tiering",
+    "transactions", "wire",
 )  # fmt: skip
 """The broker, the client and what they are made of. Nearly every suite runs them."""
 
@@ -144,6 +144,7 @@ CORE_SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/chaos/test_runs.py": ("broker", "replication", "transactions"),
     "tests/chaos/test_tiered.py": ("tiering",),
     "tests/client/history/*": ("keys",),
+    "tests/cluster/test_balancer.py": ("balancing",),
     "tests/cluster/test_failover.py": ("broker", "metadata", "quorum", "replication"),
     "tests/fuzz/*": ("records", "wire"),
     "tests/hostile/*": ("broker", "net", "wire"),

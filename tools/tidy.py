@@ -26,6 +26,7 @@ TESTS = SOURCE.with_name("tests")
 
 PURE_PACKAGES = frozenset(
     {
+        "balancing",
         "groups",
         "transactions",
         "replication",

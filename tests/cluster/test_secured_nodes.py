@@ -11,7 +11,7 @@ from harness.credentials import Authority, jaas
 from harness.processes import free_port
 from harness.secured_nodes import SECRET, until
 from ottla.broker.node import Node
-from ottla.client import Admin, Producer, ScramSha512, Tls
+from ottla.client import Admin, ConfigResource, Producer, ScramSha512, Tls
 from ottla.config.broker import BrokerConfig
 
 SCRAM = "SCRAM-SHA-512"
@@ -85,6 +85,12 @@ def test_a_new_cluster_forms_and_replicates(tmp_path: Path, between_brokers: str
             for index, partition in enumerate(nodes[0].partitions.image.topics["t"].partitions):
                 led = leaders[partition.leader].partitions.get("t", index)
                 await until(lambda led=led: led.high_watermark == 2)  # The record and its commit marker.
+            async with Admin(nodes[0].bootstrap, **login) as admin:
+                await admin.alter_configs({ConfigResource("broker", ""): {"confluent.balancer.enable": "true"}})
+                # That takes a report of each broker.
+                while (status := await admin.describe_balancer()) is None or status.state != "balanced":
+                    await asyncio.sleep(0.1)
+                assert [load.size > 900_000 for load in status.brokers] == [True] * 3
 
     asyncio.run(asyncio.wait_for(scenario(), 100))
 

@@ -10,19 +10,11 @@ from functools import partial
 from random import Random, SystemRandom
 
 from ottla.broker.cluster.controller_channel import ClusterController
-from ottla.broker.cluster.crash_detector import detecting_crashes
-from ottla.broker.cluster.departure import refuse_if_departed, wait_departed
+from ottla.broker.cluster.departure import wait_departed
+from ottla.broker.cluster.joining import join_quorum
 from ottla.broker.cluster.lifecycle import LocalController
-from ottla.broker.handlers.controller_table import ControllerParts, controller_routes
-from ottla.broker.kraft.bootstrap import (
-    Incarnation,
-    MetadataFiles,
-    make_raft_driver,
-    make_voters_changeable,
-    open_metadata,
-)
+from ottla.broker.kraft.bootstrap import Incarnation, MetadataFiles, make_raft_driver, open_metadata
 from ottla.broker.kraft.metadata_loader import MetadataLoader
-from ottla.broker.kraft.quorum_handlers import quorum_handlers
 from ottla.broker.kraft.raft_driver import RaftDriver
 from ottla.broker.logs.disk_watch import DiskWatch
 from ottla.broker.metrics.endpoint import MetricsEndpoint
@@ -129,28 +121,16 @@ class ControllerNode:
             loader=self._loader,
             login=incarnation.controller_login,
         )
-        cluster_id = files.identity.cluster_id
-        parts = ControllerParts(
-            config=self.config,
-            cluster_id=cluster_id,
-            driver=driver,
-            quorum_handlers=quorum_handlers(driver, cluster_id),
-        )
         authorization = Authorization(self.config, self._loader)
-        observed = partial(
-            detecting_crashes,
+        await join_quorum(
             config=self.config,
+            cluster_id=files.identity.cluster_id,
             driver=driver,
             listeners=self._listeners,
+            authorization=authorization,
             clock=self._clock,
             supervisor=self._supervisor,
         )
-        routes = controller_routes(parts, lambda plain: authorization.protect(observed(plain)))
-        self._listeners.open_controllers(routes, self._clock)
-        await driver.wait_caught_up()
-        refuse_if_departed(driver)
-        authorization.set_loaded()
-        await make_voters_changeable(self.config, driver)
         self._supervisor.spawn(self._register(incarnation, self._controller), "controller registration")
         self._supervisor.spawn(self._keep_house(files), "controller housekeeping")
         self.metrics.start(self._supervisor, MetricSources(driver, self._listeners, files.store, authorization))

@@ -21,7 +21,7 @@ from typing import TYPE_CHECKING
 
 from ottla.broker.cluster.broker_channel import BrokerChannel
 from ottla.broker.cluster.controller_channel import ClusterController
-from ottla.broker.cluster.departure import refuse_if_departed, wait_departed
+from ottla.broker.cluster.departure import wait_departed
 from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings, LocalController
 from ottla.broker.cluster.topic_creation import TopicCreator
 from ottla.broker.configs.dynamic_config import DynamicConfig
@@ -31,7 +31,7 @@ from ottla.broker.coordinators.transaction.markers import LocalMarkers, MarkerSe
 from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
 from ottla.broker.coordinators.transaction.verification import TransactionVerification, other_coordinators
 from ottla.broker.handlers.table import Routes, routes_of
-from ottla.broker.kraft.bootstrap import Incarnation, make_raft_driver, make_voters_changeable, open_metadata
+from ottla.broker.kraft.bootstrap import Incarnation, make_raft_driver, open_metadata
 from ottla.broker.kraft.metadata_loader import MetadataLoader
 from ottla.broker.kraft.metadata_log import MetadataLog
 from ottla.broker.kraft.raft_driver import RaftDriver
@@ -216,7 +216,6 @@ class Node:
         authorization = Authorization(self.config, loader)
         if self.config.is_clustered:
             await self._join_quorum(cluster_id, authorization)
-            refuse_if_departed(self._driver)
         self._make_storage()
         await self._lifecycle.register()
         if not self.config.is_clustered:
@@ -299,30 +298,18 @@ class Node:
         return identity.cluster_id
 
     async def _join_quorum(self, cluster_id: str, authorization: Authorization) -> None:
-        """Serve the other voters, and wait until this node has the metadata of the cluster."""
-        from ottla.broker.cluster.crash_detector import detecting_crashes  # noqa: PLC0415
-        from ottla.broker.handlers.controller_table import ControllerParts, controller_routes  # noqa: PLC0415
-        from ottla.broker.kraft.quorum_handlers import quorum_handlers  # noqa: PLC0415 - a single node has none of it
+        from ottla.broker.cluster.joining import join_quorum  # noqa: PLC0415 - a single node has none of it
 
-        parts = ControllerParts(
+        await join_quorum(
             config=self.config,
             cluster_id=cluster_id,
             driver=self._driver,
-            quorum_handlers=quorum_handlers(self._driver, cluster_id),
-        )
-        observed = partial(
-            detecting_crashes,
-            config=self.config,
-            driver=self._driver,
             listeners=self._listeners,
+            authorization=authorization,
             clock=self._steady_clock,
             supervisor=self._supervisor,
+            broker=(self._store, lambda: self._lifecycle.broker_epoch),
         )
-        routes = controller_routes(parts, lambda plain: authorization.protect(observed(plain)))
-        self._listeners.open_controllers(routes, self._steady_clock)
-        await self._driver.wait_caught_up()
-        authorization.set_loaded()
-        await make_voters_changeable(self.config, self._driver)
 
     def _make_storage(self) -> None:
         """Make the parts that manage the logs."""

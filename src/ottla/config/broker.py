@@ -130,6 +130,9 @@ class ReplicationConfig(Struct, frozen=True, kw_only=True):
     leader_bytes_per_second_max: int = 2**63 - 1
     follower_bytes_per_second_max: int = 2**63 - 1
     """The limits for throttled replicas that are not in sync, on both sides."""
+    balancer_bytes_per_second_max: int = 2**63 - 1
+    balancer_replicas: tuple[str, ...] = ()
+    """The replicas that the continuous balancer moves to this broker, as TOPIC:PARTITION:SOURCE:REASON."""
     quota_samples: int = 11
     quota_sample_ms: int = 1000
 
@@ -309,23 +312,7 @@ def _components(read: _Reader) -> dict[str, Any]:
         "fetch": FetchConfig(
             bytes_max=read["fetch.max.bytes"], sessions_max=read["max.incremental.fetch.session.cache.slots"]
         ),
-        "replication": ReplicationConfig(
-            lag_time_ms_max=read["replica.lag.time.max.ms"],
-            fetch_bytes_min=read["replica.fetch.min.bytes"],
-            fetch_wait_ms_max=read["replica.fetch.wait.max.ms"],
-            fetch_partition_bytes_max=read["replica.fetch.max.bytes"],
-            fetch_response_bytes_max=read["replica.fetch.response.max.bytes"],
-            fetch_backoff_ms=read["replica.fetch.backoff.ms"],
-            fetch_timeout_ms=read["replica.socket.timeout.ms"],
-            leader_rebalance_interval_ms=(
-                read["leader.imbalance.check.interval.seconds"] * 1000 if read["auto.leader.rebalance.enable"] else 0
-            ),
-            reads_in_rack=(read["replica.selector.class"] or "").endswith(".RackAwareReplicaSelector"),
-            leader_bytes_per_second_max=read["leader.replication.throttled.rate"],
-            follower_bytes_per_second_max=read["follower.replication.throttled.rate"],
-            quota_samples=read["replication.quota.window.num"],
-            quota_sample_ms=read["replication.quota.window.size.seconds"] * 1000,
-        ),
+        "replication": _replication(read),
         "groups": _groups(read),
         "transactions": _transactions(read),
         "remote_storage": parse_remote_storage(read.__getitem__, read.properties),
@@ -380,6 +367,28 @@ def _quorum(read: _Reader) -> QuorumConfig:
         retention_ms=read["metadata.max.retention.ms"],
         delete_delay_ms=read["internal.metadata.delete.delay.millis"],
         idle_interval_ms_max=read["metadata.max.idle.interval.ms"],
+    )
+
+
+def _replication(read: _Reader) -> ReplicationConfig:
+    return ReplicationConfig(
+        lag_time_ms_max=read["replica.lag.time.max.ms"],
+        fetch_bytes_min=read["replica.fetch.min.bytes"],
+        fetch_wait_ms_max=read["replica.fetch.wait.max.ms"],
+        fetch_partition_bytes_max=read["replica.fetch.max.bytes"],
+        fetch_response_bytes_max=read["replica.fetch.response.max.bytes"],
+        fetch_backoff_ms=read["replica.fetch.backoff.ms"],
+        fetch_timeout_ms=read["replica.socket.timeout.ms"],
+        leader_rebalance_interval_ms=(
+            read["leader.imbalance.check.interval.seconds"] * 1000 if read["auto.leader.rebalance.enable"] else 0
+        ),
+        reads_in_rack=(read["replica.selector.class"] or "").endswith(".RackAwareReplicaSelector"),
+        leader_bytes_per_second_max=read["leader.replication.throttled.rate"],
+        follower_bytes_per_second_max=read["follower.replication.throttled.rate"],
+        balancer_bytes_per_second_max=read["confluent.balancer.throttle.bytes.per.second"],
+        balancer_replicas=read["ottla.balancer.incoming.replicas"],
+        quota_samples=read["replication.quota.window.num"],
+        quota_sample_ms=read["replication.quota.window.size.seconds"] * 1000,
     )
 
 

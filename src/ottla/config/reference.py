@@ -12,7 +12,8 @@ _INTRODUCTION = """\
 This page is generated from the table in `src/ottla/config` by `tools/generate_config_docs.py`.
 
 Ottla uses Apache Kafka's names, types and defaults (version 4.4.0); its own keys begin with `ottla.`.
-Those that begin with `confluent.` belong to [schema validation](../clients/schema-validation.md).
+Those that begin with `confluent.` belong to [schema validation](../clients/schema-validation.md) and
+[the balancer](../operate/balance-a-cluster.md).
 
 Settings come from a file (`ottla start --config FILE`), from [`KAFKA_*` variables](../operate/containers.md#variables)
 and from `-c KEY=VALUE`; each source overrides those before it.

@@ -160,7 +160,10 @@ CLUSTER_ALERTS: Final = (
     Alert(
         "UnderReplicatedPartitions",
         "warning",
-        "count by (job) (max by (job, topic, partition) (kafka_topic_partition_under_replicated_partition) > 0)",
+        # The metadata also lacks a replica that a reassignment is still copying. The leaders know the difference.
+        "count by (job) (max by (job, topic, partition) (kafka_topic_partition_under_replicated_partition) > 0)"
+        " unless (sum by (job) (kafka_server_replicamanager_reassigningpartitions) > 0"
+        " and sum by (job) (kafka_server_replicamanager_underreplicatedpartitions) == 0)",
         "{{ $value }} partitions have a replica that is not in sync.",
     ),
     Alert(

@@ -23,7 +23,7 @@ PLAUSIBLE_MS: Final = 978_307_200_000
 TRANSACTION_AGE_MS: Final = 15 * 60_000
 REACH: Final = "check that the broker is running and reachable."
 PERMIT: Final = "run the check as a user with Describe and DescribeConfigs on the cluster and its topics."
-SPREAD: Final = "`ottla partition balance` balances replicas and leaders."
+SPREAD: Final = "`ottla partition balance` balances bytes, traffic and leaders."
 UPGRADED: Final = ("metadata.version", "group.version", "transaction.version")
 DIRECTORIES: Final = "log directories"
 MAKE_ROOM: Final = "delete a topic or its records, lower retention.ms, or enlarge the disk."
@@ -52,7 +52,7 @@ async def judge_cluster(admin: "Admin", connection: "Addresses | None", *, deep:
         # That has waited for any broker that hangs, and the controller may have fenced it meanwhile.
         info = await calls.describe_cluster(admin)
     topics = await admin.list_topics(internal=True)
-    rows += [*_brokers(info), *_partitions(topics, len(info.brokers)), *_racks(info, topics)]
+    rows += [*_brokers(info), *_partitions(topics, len(info.brokers), {}), *_racks(info, topics)]
     silent: set[int] = set()
     rows += await _guarded(DIRECTORIES, lambda: _directories(admin, silent))
     if deep:
@@ -76,8 +76,11 @@ async def judge_cluster(admin: "Admin", connection: "Addresses | None", *, deep:
         rows += tiering
     # The last questions, because a broker without a controller holds them back, and with them all that follow.
     rows += await _guarded("quorum", lambda: check_quorum(admin, info))
-    if deep and not any(row.check == "controller" and not row.healthy for row in rows):
-        rows += await _guarded("moves", lambda: _moves(admin))
+    if not any(row.check == "controller" and not row.healthy for row in rows):
+        rows = await _without_new_replicas(admin, rows, len(info.brokers))
+        rows += await _balancer(admin)
+        if deep:
+            rows += await _guarded("moves", lambda: _moves(admin))
     # Brokers name the last controller and the other brokers that they knew, until they are told otherwise.
     faulty = {row.check for row in rows if row.severity != "ok"}
     return verdict([row for row in rows if row.severity != "ok" or row.check not in faulty])
@@ -149,18 +152,43 @@ def _brokers(info: ClusterInfo) -> list[HealthRow]:
     return [ok("brokers", f"{len(info.brokers)} alive")]
 
 
-def _partitions(topics: "Sequence[TopicMetadata]", brokers: int) -> list[HealthRow]:
+async def _without_new_replicas(admin: "Admin", rows: list[HealthRow], brokers: int) -> list[HealthRow]:
+    """Judge faulty partitions again: a replica that a reassignment is still copying is not missing from the ISR."""
+    from ottla.client import KafkaError
+    from ottla.operations.partitions import moves_in_progress
+
+    if all(row.healthy for row in rows if row.check == "partitions"):
+        return rows
+    try:
+        # Before and after, because a move may end or begin between two requests.
+        moves = await moves_in_progress(admin)
+        topics = await admin.list_topics(internal=True)
+        moves |= await moves_in_progress(admin)
+    except (KafkaError, ConnectionError):
+        return rows
+    adding = {partition: move.adding for partition, move in moves.items()}
+    first = next(index for index, row in enumerate(rows) if row.check == "partitions")
+    others = [row for row in rows if row.check not in ("partitions", "replication")]
+    return [*others[:first], *_partitions(topics, brokers, adding), *others[first:]]
+
+
+def _partitions(
+    topics: "Sequence[TopicMetadata]", brokers: int, adding: "Mapping[TopicPartition, Sequence[int]]"
+) -> list[HealthRow]:
+    from ottla.model import TopicPartition
+
     leaderless, behind, one_replica, total = [], [], 0, 0
     missing: set[int] = set()
     for topic in topics:
         for partition in topic.partitions.values():
             total += 1
             name = f"{topic.name}-{partition.partition}"
+            new = adding.get(TopicPartition(topic.name, partition.partition), ())
             if partition.leader < 0:
                 leaderless.append(name)
-            elif len(partition.isr) < len(partition.replicas):
+            elif lagging := set(partition.replicas).difference(partition.isr, new):
                 behind.append(name)
-                missing |= set(partition.replicas) - set(partition.isr)
+                missing |= lagging
             one_replica += len(partition.replicas) == 1
     rows = []
     if leaderless:
@@ -333,6 +361,24 @@ async def _moves(admin: "Admin") -> list[HealthRow]:
         fix = "`ottla partition wait` removes it."
         return [warning("moves", "no reassignment in progress, but replication is still throttled", fix)]
     return [ok("moves", "no reassignment in progress")]
+
+
+async def _balancer(admin: "Admin") -> list[HealthRow]:
+    """Say what the continuous balancer does, if it is on."""
+    from ottla.operations.reassignment import balancer_status
+
+    status = await balancer_status(admin)
+    if status is None:
+        return []
+    fix = "add a broker, or free disk space. `ottla cluster balancer` shows the load of each broker."
+    rows = [warning("balancer", f"the balancer is blocked: {reason}", fix) for reason in status.problems]
+    if silent := [load.broker for load in status.brokers if load.state == "no report"]:
+        fix = "set it for all nodes: `ottla config set broker default confluent.balancer.enable=true`."
+        rows.append(warning("balancer", f"these brokers send the balancer no report: {shown_names(silent)}", fix))
+    if status.state == "moving":
+        running = sum(move.state == "copying" for move in status.moves)
+        return rows or [ok("balancer", f"moving {count_text(running, 'replica')}, {status.queued} more queued")]
+    return rows or [ok("balancer", "balanced" if status.waiting_for is None else f"waiting for {status.waiting_for}")]
 
 
 async def _versions(admin: "Admin") -> list[HealthRow]:

@@ -1,7 +1,7 @@
 """Starts and cancels reassignments.
 
 A throttle is set as Apache Kafka's own tool sets it: a rate on the live brokers, and the throttled replicas on the
-topics. It is removed when no partition moves any more.
+topics. It is removed when none of these topics moves any more.
 """
 
 from collections.abc import Mapping, Sequence
@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ottla.balancing.cluster import Reason
 from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, ErrorCode, KafkaError
 from ottla.model import TopicPartition
 from ottla.operations.errors import Warn, raise_first
@@ -16,6 +17,7 @@ from ottla.operations.partitions import ClusterSnapshot, moves_in_progress
 from ottla.operations.reassignment_plan import Plan
 from ottla.operations.rows import MoveRow
 from ottla.settings.properties import decode_marked
+from ottla.wire.balancer import BalancerStatus
 
 RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 THROTTLED: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
@@ -60,8 +62,8 @@ def write_plan(plan: Plan) -> bytes:
     return msgspec.json.format(msgspec.json.encode({"version": 1, "partitions": lines}), indent=2) + b"\n"
 
 
-def rows_of(picture: ClusterSnapshot, plan: Plan) -> list[MoveRow]:
-    """Return what a plan changes."""
+def rows_of(picture: ClusterSnapshot, plan: Plan, reasons: Mapping[TopicPartition, Reason] = {}) -> list[MoveRow]:
+    """Return what a plan changes, and why."""
     return [
         MoveRow(
             topic=partition.topic,
@@ -69,6 +71,7 @@ def rows_of(picture: ClusterSnapshot, plan: Plan) -> list[MoveRow]:
             before=list(placed.replicas),
             replicas=list(replicas),
             bytes_to_copy=placed.size * len(set(replicas) - set(placed.replicas)),
+            reason=reasons.get(partition, Reason.REQUESTED).value,
         )
         for partition, replicas in sorted(plan.items())
         for placed in (picture.partitions[partition],)
@@ -88,11 +91,21 @@ async def start(
     return {str(partition): error for partition, error in outcomes.items() if error is not None}
 
 
+async def balancer_status(admin: Admin) -> BalancerStatus | None:
+    """Return the status of the continuous balancer; None if it is off, or if this user or cluster cannot tell."""
+    try:
+        status = await admin.describe_balancer()
+    except (KafkaError, ConnectionError):
+        return None
+    return None if status is None or status.state == "off" else status
+
+
 async def remove_throttle(admin: Admin, warn: Warn) -> bool:
-    """Remove the throttles of all brokers and topics, if nothing moves. Return True if there were any."""
-    if await moves_in_progress(admin):
-        return False
+    """Remove the throttles of all brokers and topics, if no throttled topic moves. Return True if there were any."""
     changes = await throttles(admin)
+    # The continuous balancer may be moving other topics, with a throttle of its own.
+    if any(ConfigResource("topic", partition.topic) in changes for partition in await moves_in_progress(admin)):
+        return False
     if changes:
         await _alter_throttles(admin, changes, warn)
     return bool(changes)

@@ -20,6 +20,38 @@ class MoveRow(Struct, frozen=True, kw_only=True):
     before: list[int]
     replicas: list[int]
     bytes_to_copy: int
+    reason: str = "requested"
+
+
+class BrokerLoadRow(Struct, frozen=True, kw_only=True):
+    broker: int
+    state: str
+    size: int
+    capacity: int
+    bytes_per_second: int
+    replicas: int
+    leaders: int
+
+
+class BalancerMoveRow(Struct, frozen=True, kw_only=True):
+    topic: str
+    partition: int
+    source: int
+    target: int
+    reason: str
+    size: int
+    copied: int
+    state: str
+    detail: str | None
+
+
+class BalancerInfo(Struct, frozen=True, kw_only=True):
+    state: str
+    queued: int
+    waiting_for: str | None
+    problems: list[str]
+    brokers: list[BrokerLoadRow]
+    moves: list[BalancerMoveRow]
 
 
 class ConfigEntry(Struct, frozen=True, kw_only=True):

@@ -288,7 +288,7 @@ async def test_topics_keep_their_settings_except_for_the_old_brokers_and_bucket(
     backup.topic("tiered", tiered, inherited=default)
     # The broker that has described this topic overrides the default of all brokers.
     backup.topic("odd", {"confluent.tier.enable": "true", "leader.replication.throttled.replicas": "0:7"})
-    defaults = {"log.cleaner.delete.retention.ms": "5", "min.insync.replicas": "2", "confluent.balancer.enable": "true"}
+    defaults = {"log.cleaner.delete.retention.ms": "5", "min.insync.replicas": "2", "confluent.tier.feature": "true"}
     await backup.write(cluster_configs=defaults)
     report = await backup.restore(data)
     image = image_of(data)
@@ -303,7 +303,7 @@ async def test_topics_keep_their_settings_except_for_the_old_brokers_and_bucket(
         "Ottla does not support the setting confluent.tier.enable=true of odd.",
         "The setting local.retention.ms=1 of tiered concerns the source's brokers or bucket.",
         "The setting leader.replication.throttled.replicas=0:7 of odd concerns the source's brokers or bucket.",
-        "The broker settings that Ottla does not support: confluent.balancer.enable.",
+        "The broker settings that Ottla does not support: confluent.tier.feature.",
         "The settings for replicas and for the coordinators' topics, which are written anew: min.insync.replicas.",
     )
     assert any(notice.startswith("Tiered storage is off for tiered:") for notice in report.notices)

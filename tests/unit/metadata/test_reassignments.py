@@ -6,8 +6,8 @@ from typing import Any
 import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
-from tests.unit.metadata.conftest import Cluster
 
+from harness.pure_controller import Cluster
 from ottla.metadata.controller.isr import IsrProposal
 from ottla.metadata.controller.leadership import Election
 from ottla.metadata.controller.reassignments import Reassignment, reassigning_partitions

@@ -26,6 +26,7 @@ from ottla.operations import cluster as calls
 from ottla.operations import quorum_health
 from ottla.operations.health import judge_cluster
 from ottla.operations.rows import HealthRow
+from ottla.wire.balancer import BalancerStatus, BrokerLoad
 
 NOBODY = Uuid(bytes(16))
 
@@ -85,6 +86,7 @@ class Cluster:
         self.min_isr = 2
         self.moves: dict[TopicPartition, Reassignment] = {}
         self.throttled = False
+        self.balancer: BalancerStatus | None = None
         self.refused: KafkaError | None = None
 
     @staticmethod
@@ -129,6 +131,9 @@ class Cluster:
         value = "*" if throttle else str(self.min_isr)
         found = ConfigValue(name=names[0], value=value, source=1 if throttle else 5, read_only=False, sensitive=False)
         return {one: [] if throttle and not self.throttled else [found] for one in resources}
+
+    async def describe_balancer(self) -> BalancerStatus | None:
+        return self.balancer
 
     async def list_reassignments(self) -> dict[TopicPartition, Reassignment]:
         return self.moves
@@ -441,3 +446,24 @@ def test_a_question_that_is_refused(code: ErrorCode, severity: str) -> None:
     assert rows["groups"].severity == severity
     assert rows["transactions"].severity == "ok"
     assert severity == "ok" or rows["groups"].fix
+
+
+def test_a_replica_that_is_being_copied_is_not_missing() -> None:
+    cluster = Cluster()
+    cluster.topics.append(topic("moving", partition(0, 1, (1, 3, 2), (1, 2))))
+    assert found(cluster)[0] == "error partitions"
+    cluster.moves = {TopicPartition("moving", 0): Reassignment(replicas=(1, 3, 2), adding=(3,), removing=(2,))}
+    assert {row.severity for row in judged(cluster)} == {"ok"}
+
+
+def test_the_balancer() -> None:
+    cluster = Cluster()
+    cluster.balancer = BalancerStatus(state="waiting", waiting_for="broker 2, which is down")
+    assert [row.finding for row in judged(cluster) if row.check == "balancer"] == [
+        "waiting for broker 2, which is down"
+    ]
+    cluster.balancer = BalancerStatus(state="blocked", problems=["no room"])
+    assert found(cluster)[1].startswith("the balancer is blocked: no room | add a broker")
+    silent = BrokerLoad(broker=3, state="no report", size=0, capacity=0, bytes_per_second=0, replicas=0, leaders=0)
+    cluster.balancer = BalancerStatus(state="waiting", brokers=[silent])
+    assert found(cluster)[1].startswith("these brokers send the balancer no report: 3 | ")

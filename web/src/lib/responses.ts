@@ -230,6 +230,7 @@ export interface MoveRow {
   before: number[];
   replicas: number[];
   bytes_to_copy: number;
+  reason: string;
 }
 
 export interface MovesCancelled {

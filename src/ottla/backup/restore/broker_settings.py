@@ -69,6 +69,7 @@ _LEFT_BEHIND: Final[Mapping[str, tuple[str, ...]]] = {
         "log.dirs",
         "metadata.log.dir",
         "node.id",
+        "ottla.balancer.incoming.replicas",
         "ottla.cluster.id",
         "ottla.connect.allowed.directories",
         "ottla.decommissioned.node.*",

@@ -111,7 +111,7 @@ def _alter_partition(parts: ControllerParts) -> Handler:
 def _assign_replicas_to_dirs(parts: ControllerParts) -> Handler:
     from ottla.broker.handlers.assign_replicas_to_dirs import AssignReplicasToDirsHandler
 
-    return AssignReplicasToDirsHandler(submit=parts.driver.submit)
+    return AssignReplicasToDirsHandler(submit=parts.driver.submit, balancer=lambda: parts.driver.balancer)
 
 
 def _alter_configs(parts: ControllerParts) -> Handler:

@@ -72,8 +72,15 @@ def _alter_partition_reassignments(parts: SharedParts) -> Handler:
 
 def _list_partition_reassignments(parts: SharedParts) -> Handler:
     from ottla.broker.handlers.list_partition_reassignments import ListPartitionReassignmentsHandler
+    from ottla.wire.balancer import BalancerStatus
 
-    return ListPartitionReassignmentsHandler(image=parts.image)
+    def balancer_status() -> BalancerStatus | None:
+        driver = parts.driver
+        if driver.controller is None:
+            return None
+        return BalancerStatus(state="off") if driver.balancer is None else driver.balancer.status()
+
+    return ListPartitionReassignmentsHandler(image=parts.image, balancer_status=balancer_status)
 
 
 def _unregister_broker(parts: SharedParts) -> Handler:

@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from random import Random
-from typing import Any, Final, Protocol
+from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -40,6 +40,12 @@ from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.storage.segments.file_region import FileRegion
 from ottla.wire.errors import ErrorCode, KafkaError
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from ottla.runtime.metrics import Exposition
+    from ottla.wire.balancer import BalancerStatus, DirectoryLoad
 
 log = get_logger(__name__)
 
@@ -74,6 +80,16 @@ class QuorumNetwork(Protocol):
     def learn_endpoint(self, node_id: int, listener_name: str, address: tuple[str, int]) -> None: ...
 
     async def stop(self) -> None: ...
+
+
+class ControllerBalancer(Protocol):
+    """The continuous balancer, as the handlers and the metrics use it."""
+
+    def record_report(self, broker_id: int, directories: "Sequence[DirectoryLoad]") -> None: ...
+
+    def status(self) -> "BalancerStatus": ...
+
+    def add_metrics(self, exposition: "Exposition") -> None: ...
 
 
 class DriverSettings(Struct, frozen=True, kw_only=True):
@@ -112,6 +128,8 @@ class RaftDriver:
         self.settings = settings
         self.loader = loader
         self.controller: Controller | None = None
+        self.balancer: ControllerBalancer | None = None
+        """Set while the continuous balancer is on and this node is a controller, active or not."""
         self._log = metadata_log
         self._clock = clock
         self._rng = rng

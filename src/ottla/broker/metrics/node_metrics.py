@@ -42,6 +42,8 @@ class NodeMetrics:
             denials.add(count, labels(resource_type=resource_type))
         _add_quorum(exposition, sources.driver)
         _add_controller(exposition, sources.driver)
+        if sources.driver.balancer is not None:
+            sources.driver.balancer.add_metrics(exposition)
         _add_directories(exposition, await asyncio.to_thread(describe_directories, sources.store))
         _add_reserves(exposition, describe_disks(sources.store))
         if sources.partitions is not None and sources.counters is not None:

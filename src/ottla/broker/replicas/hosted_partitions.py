@@ -21,7 +21,7 @@ from ottla.broker.replicas.partition import Partition, PartitionSettings
 from ottla.config.log import LogConfig
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.hosts import brokers_on_host_of
-from ottla.metadata.image import ClusterImage, PartitionImage, ResourceType, TopicImage
+from ottla.metadata.image import NO_LEADER, ClusterImage, PartitionImage, ResourceType, TopicImage
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.replication.leader import NO_BROKER_EPOCH
@@ -234,15 +234,31 @@ class Partitions:
     def set_strays_aside(self) -> None:
         """Rename the logs that are not in the first image, because their topics were deleted or never existed.
 
-        A log whose partition is in the image but could not be opened stays as it is.
+        A log whose partition is in the image but could not be opened stays as it is. A replica that was moved to
+        another broker while this one was down is deleted, as it would have been on a running broker.
         """
         self._caught_up = True
         for key in [key for key in self._store.logs if key not in self._partitions and key not in self._offline]:
+            if self._was_moved(key):
+                self._deleted_logs[key] = None
+                continue
             log.warning("a log that the metadata does not know is set aside", partition=key)
             try:
                 self._store.set_aside(key)
             except KafkaError as error:
                 log.error("a log could not be set aside", partition=key, error=error)
+        while self._deleted_logs:
+            self._delete_logs()
+
+    def _was_moved(self, key: TopicPartition) -> bool:
+        """Return True if other brokers hold this log's partition, and one of them leads it."""
+        partition = self.image.partition(*key)
+        return (
+            partition is not None
+            and self.image.topics[key.topic].topic_id == self._store.logs[key].topic_id
+            and self._node_id not in partition.replicas
+            and partition.leader != NO_LEADER
+        )
 
     def set_directory_offline(self, path: str, reason: str) -> None:
         """Fail all waiting and later requests to the partitions of a failed log directory."""
@@ -392,7 +408,8 @@ class Partitions:
     def _apply_configs(self, delta: ImageDelta) -> None:
         if delta.changed_configs:
             self._log_configs.clear()
-        brokers_changed = any(resource.type == ResourceType.BROKER for resource in delta.changed_configs)
+        own = ((ResourceType.BROKER, ""), (ResourceType.BROKER, str(self._node_id)))
+        brokers_changed = any(resource in own for resource in delta.changed_configs)
         topics = {resource.name for resource in delta.changed_configs if resource.type == ResourceType.TOPIC}
         if not brokers_changed and not topics:
             return

@@ -280,7 +280,7 @@ class LeaderLoop:
         until = self._clock.monotonic() + THROTTLED_SECONDS
         for key, copied in self._copied.items():
             fetched = key in self._session or key in self._paused
-            if fetched and not copied.in_sync and self._throttles.has(copied.follower.partition):
+            if fetched and not copied.in_sync and self._throttles.holds_back(copied.follower.partition):
                 self._session.drop(key)
                 self._paused[key] = max(until, self._paused.get(key, until))
 
@@ -378,7 +378,7 @@ class LeaderLoop:
                 may_copy = self._fetchers.may_copy(follower, records)
                 if records and may_copy:
                     appended = follower.append(records, now_ms)
-                    self._throttles.record_copied(follower.partition, appended)
+                    self._throttles.record_copied(follower.partition, appended, data.high_watermark)
                 follower.follow(data.high_watermark, data.log_start_offset)
                 copied.in_sync = follower.partition.log.log_end_offset >= data.high_watermark
                 if not may_copy and (records or not copied.in_sync):

@@ -2,17 +2,29 @@
 
 import asyncio
 import time
+from collections import Counter
 from collections.abc import Iterable, Mapping
 from typing import Final
 
-from ottla.cli.output.printing import Progress, say
+from ottla.cli.output.printing import Progress, say, size_text
 from ottla.client import Admin, ErrorCode, Reassignment
 from ottla.model import TopicPartition
-from ottla.operations.partitions import moves_in_progress, replica_sizes
+from ottla.operations.partitions import ClusterSnapshot, moves_in_progress, replica_sizes
 from ottla.operations.reassignment_plan import Plan
 
 POLL_SECONDS: Final = 0.5
 STALLED_SECONDS: Final = 30.0
+
+
+def sizes_text(picture: ClusterSnapshot, plan: Plan) -> str:
+    """Return each broker's bytes before and after a plan: ``1: 12 MiB -> 9 MiB, 2: ...``."""
+    before: Counter[int] = Counter()
+    after: Counter[int] = Counter()
+    for partition, placed in picture.partitions.items():
+        before.update(dict.fromkeys(placed.replicas, placed.size))
+        after.update(dict.fromkeys(plan.get(partition, placed.replicas), placed.size))
+    brokers = sorted({*before, *after})
+    return ", ".join(f"{broker}: {size_text(before[broker])} -> {size_text(after[broker])}" for broker in brokers)
 
 
 async def follow(admin: Admin, partitions: Iterable[TopicPartition]) -> None:

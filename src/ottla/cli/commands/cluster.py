@@ -8,6 +8,7 @@ from ottla.cli.commands.cluster_changes import CHANGES
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import (
     HELP_NAMES,
+    Failure,
     Scope,
     connection_options,
     output_option,
@@ -29,6 +30,7 @@ from ottla.cli.output.printing import (
 from ottla.operations.rows import (
     Acknowledged,
     ApiRow,
+    BalancerInfo,
     BrokerRow,
     ClusterHealth,
     ClusterInfo,
@@ -66,6 +68,24 @@ DIRECTORIES: Final = (
     Column("DISK-FREE", lambda row: None if row.usable_bytes is None else size_text(row.usable_bytes)),
     Column("DISK", lambda row: None if row.total_bytes is None else size_text(row.total_bytes), wide=True),
     Column("LARGEST", lambda row: row.largest, wide=True),
+)
+LOADS: Final = (
+    Column("BROKER", lambda row: row.broker),
+    Column("STATE", lambda row: row.state),
+    Column("SIZE", lambda row: size_text(row.size)),
+    Column("DISK", lambda row: size_text(row.capacity) if row.capacity else None),
+    Column("TRAFFIC", lambda row: f"{size_text(row.bytes_per_second)}/s"),
+    Column("REPLICAS", lambda row: row.replicas),
+    Column("LEADERS", lambda row: row.leaders),
+)
+BALANCER_MOVES: Final = (
+    Column("PARTITION", lambda row: f"{row.topic}-{row.partition}"),
+    Column("FROM", lambda row: row.source),
+    Column("TO", lambda row: row.target),
+    Column("SIZE", lambda row: size_text(row.size)),
+    Column("COPIED", lambda row: size_text(row.copied)),
+    Column("REASON", lambda row: row.reason),
+    Column("STATE", lambda row: row.state if row.detail is None else f"{row.state}: {row.detail}"),
 )
 FEATURES: Final = (
     Column("FEATURE", lambda row: row.feature),
@@ -219,6 +239,37 @@ def logdirs(node_ids: tuple[int, ...], *, connection: Connection, output: str) -
         raise next(iter(errors.values()))
     show_all(output, rows, DIRECTORIES)
     return say_outcomes("listed", {f"broker {node_id}": error for node_id, error in errors.items()})
+
+
+@command.command()
+@connection_options
+@output_option(BalancerInfo)
+def balancer(*, connection: Connection, output: str) -> None:
+    """Show what the continuous balancer does and why.
+
+    Lists the load of each broker at the last plan, the moves in progress, and the last ones that have ended. Turn the
+    balancer on with `ottla config set broker default confluent.balancer.enable=true`.
+    """
+    import msgspec
+
+    described = run_client(connection.with_admin(lambda admin: admin.describe_balancer()))
+    if described is None:
+        raise Failure(
+            "the active controller has no continuous balancer: it runs Apache Kafka or an earlier release",
+            "`ottla partition balance` balances any cluster once.",
+        )
+    status = msgspec.convert(described, BalancerInfo, from_attributes=True)
+    if output not in ("table", "wide"):
+        _data(output, status)
+        return
+    pairs = [("state", status.state), ("queued partitions", status.queued), ("waiting for", status.waiting_for)]
+    print_pairs([*(pair for pair in pairs if pair[1]), *(("blocked", reason) for reason in status.problems)])
+    for rows, columns in ((status.brokers, LOADS), (status.moves, BALANCER_MOVES)):
+        if rows:
+            put("\n")
+            print_columns(rows, columns)
+    if status.state == "off":
+        say("`ottla config set broker default confluent.balancer.enable=true` turns it on, with two or more brokers")
 
 
 @command.command()

@@ -14,6 +14,8 @@ from ottla.cli.options import (
     complete_topic,
     confirm,
     connection_options,
+    duration,
+    duration_seconds,
     output_option,
     states_option,
     yes_option,
@@ -23,10 +25,13 @@ from ottla.cli.output.rows import ElectionRow
 from ottla.operations.rows import MoveRow, PlacementRow
 
 if TYPE_CHECKING:
+    from ottla.balancing.cluster import Reason
     from ottla.client import Admin
     from ottla.model import TopicPartition
     from ottla.operations.partitions import ClusterSnapshot
     from ottla.operations.reassignment_plan import Plan
+
+    Explained = tuple[Plan, Mapping[TopicPartition, Reason]]
 
 PLACES: Final = (
     Column("TOPIC", lambda row: row.topic),
@@ -44,6 +49,7 @@ MOVES: Final = (
     Column("BEFORE", lambda row: row.before),
     Column("REPLICAS", lambda row: row.replicas),
     Column("TO-COPY", lambda row: size_text(row.bytes_to_copy)),
+    Column("REASON", lambda row: row.reason),
 )
 ELECTIONS: Final = (
     Column("TOPIC", lambda row: row.topic),
@@ -53,6 +59,10 @@ ELECTIONS: Final = (
 )
 STATES: Final = ("offline", "under-min-isr", "under-replicated", "moving", "not-preferred")
 GOES_ON: Final = "the reassignment continues: `ottla partition wait` follows it, `ottla partition cancel` cancels it"
+BALANCER_MAY_UNDO: Final = (
+    "warning: the continuous balancer is on, and may move these replicas again. `ottla cluster decommission` empties a "
+    "broker for good, and confluent.balancer.exclude.topic.names keeps topics in place"
+)
 
 topics_option: Final = click.option(
     "--topic",
@@ -172,24 +182,21 @@ def move(
         raise click.UsageError("specify the target with --to, --from, --replicas or --file")
     given = None if file is None else _read_file(file.read())
 
-    def plan(picture: "ClusterSnapshot") -> "Plan":
-        from ottla.operations.reassignment_plan import Layout
-
+    def plan(picture: "ClusterSnapshot") -> "Explained":
         chosen = _chosen(sorted(given or picture.partitions), topics, numbers)
         _check_brokers(picture, (*targets, *(partition for row in (given or {}).values() for partition in row)))
-        layout = Layout(picture.partitions, picture.racks, chosen)
         if given is not None:
             unknown = next((partition for partition in chosen if partition not in picture.partitions), None)
             if unknown is not None:
                 raise Failure(f"the partition {unknown} does not exist", "`ottla topic list` lists the topics.")
-            return {
-                partition: given[partition]
-                for partition in chosen
-                if given[partition] != picture.partitions[partition].replicas
-            }
+            changed = (partition for partition in chosen if given[partition] != picture.partitions[partition].replicas)
+            return {partition: given[partition] for partition in changed}, {}
+        layout = picture.layout(chosen)
         if source is not None:
-            return layout.away_from(source, targets, count=replicas)
-        return layout.onto(targets) if replicas is None else layout.resized(replicas, targets)
+            moves = layout.away_from(source, targets, count=replicas)
+        else:
+            moves = layout.onto(targets) if replicas is None else layout.resized(replicas, targets)
+        return moves, layout.reasons()
 
     return _carry_out(plan, topics or [partition.topic for partition in given or ()], **options)
 
@@ -197,6 +204,14 @@ def move(
 @command.command()
 @topics_option
 @click.option("--leaders", "leaders_only", is_flag=True, help="Only balance leadership; copy no data.")
+@click.option(
+    "--measure",
+    callback=duration,
+    default="5s",
+    show_default=True,
+    metavar="DURATION",
+    help="Measure the traffic, as the growth of the logs, for this long.",
+)
 @throttle_option
 @save_option
 @wait_option
@@ -204,19 +219,19 @@ def move(
 @yes_option
 @connection_options
 @output_option(list[MoveRow])
-def balance(*, topics: tuple[str, ...], leaders_only: bool, **options: Any) -> int:
-    """Balance replicas and leaders across the brokers.
+def balance(*, topics: tuple[str, ...], leaders_only: bool, measure: str, **options: Any) -> int:
+    """Balance bytes, traffic and leaders across the brokers.
 
-    Moves as few replicas as possible, after a preview and confirmation.
+    Shows each move with its reason, and asks for confirmation. To keep a cluster balanced, see `ottla cluster
+    balancer`.
     """
 
-    def plan(picture: "ClusterSnapshot") -> "Plan":
-        from ottla.operations.reassignment_plan import Layout
-
+    def plan(picture: "ClusterSnapshot") -> "Explained":
         chosen = _chosen(sorted(picture.partitions), topics, ())
-        return Layout(picture.partitions, picture.racks, chosen).balanced(leaders_only=leaders_only)
+        layout = picture.layout(partition for partition in chosen if partition not in picture.offline)
+        return layout.balanced(leaders_only=leaders_only), layout.reasons()
 
-    return _carry_out(plan, topics, **options)
+    return _carry_out(plan, topics, traffic_seconds=duration_seconds(measure), **options)
 
 
 @command.command()
@@ -306,9 +321,10 @@ def cancel(*, topics: tuple[str, ...], numbers: tuple[int, ...], yes: bool, conn
 
 
 def _carry_out(
-    make_plan: "Callable[[ClusterSnapshot], Plan]",
+    make_plan: "Callable[[ClusterSnapshot], Explained]",
     topics: Sequence[str],
     *,
+    traffic_seconds: float = 0,
     throttle: int | None,
     saved: Any,
     wait: bool,
@@ -324,22 +340,21 @@ def _carry_out(
     from ottla.operations.partitions import picture
     from ottla.operations.reassignment_plan import NotEnoughBrokers
 
-    async def look(admin: "Admin") -> "ClusterSnapshot":
+    async def look(admin: "Admin") -> "tuple[ClusterSnapshot, object]":
         await _check_permitted(admin, topics)
-        return await picture(admin)
+        return await picture(admin, traffic_seconds=traffic_seconds), await reassignment.balancer_status(admin)
 
-    now = run_client(_with(connection, look))
+    now, balancer = run_client(_with(connection, look))
     try:
-        plan = make_plan(now)
+        plan, reasons = make_plan(now)
     except NotEnoughBrokers as error:
         raise Failure(str(error), "start more brokers, or lower the replication factor with -r.") from None
     offline = sorted(now.offline & plan.keys())
     if offline:
         say(f"skipped (no leader to replicate from): {', '.join(map(str, offline))}")
         plan = {partition: replicas for partition, replicas in plan.items() if partition not in now.offline}
-    rows = reassignment.rows_of(now, plan)
-    if rows or output not in ("table", "wide"):
-        show_all(output, rows, MOVES)
+    rows = reassignment.rows_of(now, plan, reasons)
+    _show_plan(now, plan, rows, output, is_balancer_on=balancer is not None)
     if saved is not None:
         saved.write(reassignment.write_plan(plan))
     if dry_run or not plan:
@@ -352,7 +367,9 @@ def _carry_out(
         code = say_outcomes("moved", await reassignment.start(admin, now, plan, throttle, say))
         if wait:
             await reassignment_progress.follow(admin, plan)
-            await reassignment.remove_throttle(admin, say)
+            # Any other throttle is the user's own.
+            if throttle is not None or plan.keys() & now.moves.keys():
+                await reassignment.remove_throttle(admin, say)
             others = await reassignment_progress.not_moved(admin, plan)
             say(f"changed {count_text(len(plan) - len(others), 'partition')}")
             if others:
@@ -368,6 +385,18 @@ def _carry_out(
     if not wait:
         say(GOES_ON)
     return code
+
+
+def _show_plan(now: "ClusterSnapshot", plan: "Plan", rows: list[MoveRow], output: str, *, is_balancer_on: bool) -> None:
+    from ottla.balancing.cluster import Reason
+    from ottla.cli.calls.reassignment_progress import sizes_text
+
+    if rows or output not in ("table", "wide"):
+        show_all(output, rows, MOVES)
+    if any(row.bytes_to_copy for row in rows):
+        say(f"bytes per broker: {sizes_text(now, plan)}")
+    if is_balancer_on and any(row.reason in (Reason.REQUESTED, Reason.DRAIN) for row in rows):
+        say(BALANCER_MAY_UNDO)
 
 
 async def _follow(admin: "Admin") -> None:

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
     from ottla.client._history.reader import KeyPage
     from ottla.client._security.sasl import Sasl, Tls
+    from ottla.wire.balancer import BalancerStatus
     from ottla.wire.tiering_status import TieringStatus
 
 OffsetSpec = Literal["earliest", "latest", "max_timestamp", "earliest_local", "latest_tiered"] | int
@@ -551,6 +552,12 @@ class Admin:
         from ottla.client._admin.tiering import describe_tiered_storage
 
         return await describe_tiered_storage(self._cluster, brokers=brokers, partitions=partitions, probe=probe)
+
+    async def describe_balancer(self) -> "BalancerStatus | None":
+        """Return what the continuous balancer does and why. The result is ``None`` for Apache Kafka."""
+        from ottla.client._admin.balancer import describe_balancer
+
+        return await describe_balancer(self._cluster)
 
     async def alter_replica_log_dirs(
         self, broker: int, paths: Mapping[TopicPartition, str]

@@ -27,6 +27,7 @@ if TYPE_CHECKING:
     from ottla.client._history.reader import KeyPage
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.model import TopicPartition, Uuid
+    from ottla.wire.balancer import BalancerStatus
     from ottla.wire.errors import KafkaError
     from ottla.wire.tiering_status import TieringStatus
 
@@ -416,6 +417,10 @@ class Admin:
         return self._portal.run(
             self._client.describe_tiered_storage(brokers=brokers, partitions=partitions, probe=probe)
         )
+
+    def describe_balancer(self) -> BalancerStatus | None:
+        """Return what the continuous balancer does and why. The result is ``None`` for Apache Kafka."""
+        return self._portal.run(self._client.describe_balancer())
 
     def alter_replica_log_dirs(
         self, broker: int, paths: Mapping[TopicPartition, str]

@@ -1,8 +1,15 @@
-"""Ottla's own keys, those of Confluent's schema validation and of Kafka's authorizer, and the defaults that differ."""
+"""Ottla's own keys, those that it shares with Confluent Server and Kafka's authorizer, and the defaults that differ."""
 
 from typing import Final, NamedTuple
 
 ROWS: Final = r"""
+ottla.balancer.incoming.replicas | list | "" | low | per-broker | any | active
+    The replicas that the balancer is moving to this broker, and throttles. The controller sets and removes it.
+ottla.balancer.interval.ms | int | 10000 | low | cluster-wide | 100.. | active
+    How often brokers report their load to the balancer, and how often it plans.
+ottla.balancer.max.concurrent.moves | int | 50 | medium | cluster-wide | 1.. | active
+    Maximum replicas that the balancer moves at once. Each broker takes part in at most five moves that even out the
+    load, and in five that replace lost replicas or relieve a disk.
 ottla.batch.decompression.max.bytes | int | 33554432 | medium | read-only | 1024.. | active
     Maximum size of one batch's records after decompression, where the broker has to decompress.
 ottla.bootstrap.scram.credentials | password | null | medium | read-only | any | active
@@ -100,6 +107,18 @@ ottla.services.worker.timeout.ms | int | 60000 | low | read-only | 1000.. | acti
     How long the event loop of a worker process may be blocked before the process is killed and its jobs restart.
 ottla.stop.timeout.ms | int | 900 | medium | read-only | 0.. | active
     How long a clean shutdown waits for in-flight requests.
+confluent.balancer.enable | boolean | false | high | cluster-wide | any | active
+    Whether the controller keeps the brokers balanced: it fills new brokers, relieves nearly full disks and replaces the
+    replicas of lost brokers. Set it on all nodes, or as the cluster's default. Turning it off cancels its moves.
+confluent.balancer.exclude.topic.names | list | "" | medium | cluster-wide | any | active
+    Topics that the balancer changes only to replace a lost replica or to relieve a disk.
+confluent.balancer.exclude.topic.prefixes | list | "" | medium | cluster-wide | any | active
+    The same for all topics whose names begin with one of these prefixes.
+confluent.balancer.heal.broker.failure.threshold.ms | long | 3600000 | high | cluster-wide | -1.. | active
+    How long a broker may be down before the balancer replaces its replicas; -1 for never.
+confluent.balancer.throttle.bytes.per.second | long | 10485760 | high | cluster-wide | 1.. | active
+    Bytes per second at which each broker copies the replicas that the balancer moves to it, in addition to what
+    producers write to them meanwhile.
 confluent.missing.id.cache.ttl.sec | long | 60 | low | read-only | any | inert
     Ottla rejects a schema id only after asking the registry again.
 confluent.missing.id.query.range | int | 200 | low | read-only | any | inert

@@ -1,5 +1,6 @@
 """Partition reassignments: plan, start, follow and cancel; and preferred leader elections."""
 
+import asyncio
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta
@@ -11,7 +12,7 @@ from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.responses import LeadersElected, MovesCancelled, MovesStarted, RunningMove
 from ottla.operations import reassignment
 from ottla.operations.errors import raise_first
-from ottla.operations.partitions import moves_in_progress, picture, replica_sizes
+from ottla.operations.partitions import TRAFFIC_SECONDS, ClusterSnapshot, moves_in_progress, picture, replica_sizes
 from ottla.operations.reassignment_plan import Layout, NotEnoughBrokers, Plan
 from ottla.operations.rows import MoveRow
 from ottla.services.http import HttpError
@@ -57,16 +58,22 @@ async def list_reassignments(_: Request, backends: Backends) -> list[RunningMove
 
 async def plan(request: Request, backends: Backends) -> list[MoveRow]:
     """Return the moves that reach a goal. Partitions without a leader cannot move."""
-    wanted, now = parameters(request, Goal), await picture(backends.admin)
+    wanted = parameters(request, Goal)
+    is_balance = wanted.goal in ("balance", "balance_leaders")
+    now = await picture(backends.admin, traffic_seconds=TRAFFIC_SECONDS if is_balance else 0)
     chosen = [partition for partition in sorted(now.partitions) if wanted.topic in ("", partition.topic)]
     if wanted.topic and not chosen:
         await backends.admin.find_topics([wanted.topic])  # Raises if the user may not describe it.
         raise HttpError(404, f"topic {wanted.topic} does not exist")
-    layout = Layout(now.partitions, now.racks, [partition for partition in chosen if partition not in now.offline])
     try:
-        return reassignment.rows_of(now, _moves_for(wanted, layout))
+        return await asyncio.to_thread(_rows_for, wanted, now, set(chosen) - now.offline)
     except NotEnoughBrokers as error:
         raise HttpError(400, str(error)) from None
+
+
+def _rows_for(wanted: Goal, now: ClusterSnapshot, chosen: set[TopicPartition]) -> list[MoveRow]:
+    layout = now.layout(chosen)
+    return reassignment.rows_of(now, _moves_for(wanted, layout), layout.reasons())
 
 
 def _moves_for(wanted: Goal, layout: Layout) -> Plan:

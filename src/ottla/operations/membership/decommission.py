@@ -18,7 +18,7 @@ from ottla.model.disk_reserve import disk_levels
 from ottla.operations.findings import ok, problem, shown_names, warning
 from ottla.operations.membership.members import Member, Membership
 from ottla.operations.partitions import ClusterSnapshot
-from ottla.operations.reassignment_plan import Layout, Plan
+from ottla.operations.reassignment_plan import Layout, NotEnoughBrokers, Plan
 from ottla.operations.rows import HealthRow, LogDirRow
 
 AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
@@ -114,8 +114,11 @@ def drain_plan(departure: Departure) -> Plan:
     plan: Plan = {}
     for chosen, brokers in ((first, preferred), (set(movable) - first, list(targets))):
         if chosen:
-            layout = Layout(snapshot.partitions, snapshot.racks, sorted(chosen))
-            plan |= layout.away_from(departure.node.node_id, brokers)
+            try:
+                plan |= snapshot.layout(chosen).away_from(departure.node.node_id, brokers)
+            except NotEnoughBrokers:
+                # The check of the disks judges this plan, and --force can override it.
+                plan |= Layout(snapshot.partitions, snapshot.racks, chosen).away_from(departure.node.node_id, brokers)
     return plan
 
 

@@ -8,7 +8,7 @@ import { bytes, counted, sum } from "../../lib/format";
 import type { MoveRow, MovesCancelled, MovesStarted, RunningMove } from "../../lib/responses";
 
 const GOALS = {
-  balance: "Balance replicas and leaders",
+  balance: "Balance bytes, traffic and leaders",
   balance_leaders: "Balance leaders only",
   drain: "Move all replicas off a broker",
   replication_factor: "Change the replication factor",
@@ -35,6 +35,7 @@ async function plan({ goal, number, topic, throttle }: Fields): Promise<Preview>
             { title: "Partition", cell: (move) => `${move.topic}-${move.partition}` },
             { title: "Replicas", cell: (move) => `${move.before.join(", ")} → ${move.replicas.join(", ")}` },
             { title: "To copy", numeric: true, cell: (move) => bytes(move.bytes_to_copy) },
+            { title: "Reason", cell: (move) => move.reason },
           ]}
         />
       </>

@@ -1,0 +1,1 @@
+"""The continuous balancer's tasks. Only a node of a cluster with ``confluent.balancer.enable`` imports them."""
