@@ -185,7 +185,11 @@ def test_deleted_topics_return_with_their_committed_records_settings_and_groups(
 ) -> None:
     history = History(ottla.bootstrap, Random(seeds.seed()))
     settings = {
-        names.unique("table"): {"cleanup.policy": "compact", "min.cleanable.dirty.ratio": "0.0"},
+        names.unique("table"): {
+            "cleanup.policy": "compact",
+            "min.cleanable.dirty.ratio": "0.0",
+            "segment.ms": "1800000",
+        },
         names.unique("stamped"): {"message.timestamp.type": "LogAppendTime", "max.message.bytes": "20000"},
         names.unique("events"): {"retention.ms": "-1"},
     }
@@ -195,8 +199,9 @@ def test_deleted_topics_return_with_their_committed_records_settings_and_groups(
     history.write(topics, 16, age_ms=30 * DAY_MS)
     with sync.Producer(ottla.bootstrap, compression="zstd", max_request_size=5_000_000) as producer:
         producer.send(events, b"larger than a batch may be, until it is compressed" * 60_000, partition=1)
+        after_segment_ms = time.time_ns() // 1_000_000 + 3_000_000
         for index in range(PARTITIONS):
-            producer.send(table, b"begins a segment", key=b"roll", partition=index)
+            producer.send(table, b"begins a segment", key=b"roll", partition=index, timestamp_ms=after_segment_ms)
 
     def is_compacted() -> bool:
         records = in_order(read(ottla.bootstrap, table)).values()
