@@ -1,6 +1,6 @@
 """Brokers are added, lost and removed under load, and the continuous balancer keeps their bytes within 15 %.
 
-The bytes are those of the files in the nodes' directories, and the ISRs those in the metadata log.
+The bytes are those of DescribeLogDirs, and the ISRs those in the metadata log.
 """
 
 from __future__ import annotations
@@ -113,13 +113,16 @@ class Writer:
             self.errors.append(error)
 
 
-def stored(node: OttlaNode) -> int:
-    total = 0
-    for directory in node.data.glob(f"{TOPIC}-*"):
-        with suppress(FileNotFoundError):
-            if directory.name.removeprefix(f"{TOPIC}-").isdigit():
-                total += sum(path.stat().st_size for path in directory.glob("*.log"))
-    return total
+def stored(admin: Admin, *brokers: int) -> list[int]:
+    """Return the bytes in each broker's logs. The files are larger, because an active segment is preallocated."""
+    described = admin.describe_log_dirs(brokers=brokers)
+    sizes = []
+    for broker in brokers:
+        directories = described[broker]
+        if isinstance(directories, ClientError):
+            raise directories
+        sizes.append(sum(replica.size for directory in directories for replica in directory.replicas.values()))
+    return sizes
 
 
 def own_settings(admin: Admin, *brokers: int) -> dict[str, str | None]:
@@ -176,7 +179,7 @@ def _add_lose_and_remove(cluster: OttlaCluster, admin: Admin, ottla: Ottla, scal
             placed = all(
                 len(one.replicas) == len(set(one.isr) & set(numbers)) == 3 for one in topic.partitions.values()
             )
-            sizes = [stored(nodes[number]) for number in numbers]
+            sizes = stored(admin, *numbers)
             status = admin.describe_balancer()
             return placed and max(sizes) < 1.15 * min(sizes) and status is not None and status.state == "balanced"
         return False
@@ -189,22 +192,17 @@ def _add_lose_and_remove(cluster: OttlaCluster, admin: Admin, ottla: Ottla, scal
         except TimeoutError as error:
             error.add_note(f"{admin.describe_balancer()}\n{admin.describe_topics([TOPIC])}")
             raise
-        sizes = [stored(nodes[number]) for number in numbers]
+        sizes = stored(admin, *numbers)
         print(f"{name}: {time.monotonic() - began:.0f} s; MB {[round(size / 1e6, 1) for size in sizes]}")
 
     def add_and_kill_the_controller() -> None:
         add(4)
-        wait_until(lambda: stored(nodes[4]) > 0, seconds=SECONDS_MAX, what="a move to broker 4")
+        wait_until(lambda: any(nodes[4].data.glob(f"{TOPIC}-*")), seconds=SECONDS_MAX, what="a move to broker 4")
         controller = nodes[admin.describe_quorum().leader]
         controller.kill()
         controller.start()
 
-    admin.create_topics([NewTopic(TOPIC, scale.partitions, 3)])
-    admin.alter_configs({ConfigResource("topic", TOPIC): THROTTLED})
-    writer = Writer(cluster.bootstrap, scale.partitions)
-    for _ in range(scale.megabytes):
-        writer.write(1000)
-        writer.flush()
+    writer = _fill(cluster, admin, scale)
     assert ottla.json("cluster", "balancer")["state"] == "off"
     ottla("config", "set", "broker", "default", "confluent.balancer.enable=true")
 
@@ -232,3 +230,13 @@ def _add_lose_and_remove(cluster: OttlaCluster, admin: Admin, ottla: Ottla, scal
     values = read_all(cluster.bootstrap, TOPIC, len(writer.acknowledged))
     assert sorted(map(int, values)) == sorted(writer.acknowledged)
     assert shrinking_reassignments(nodes[1]) == []
+
+
+def _fill(cluster: OttlaCluster, admin: Admin, scale: Scale) -> Writer:
+    admin.create_topics([NewTopic(TOPIC, scale.partitions, 3)])
+    admin.alter_configs({ConfigResource("topic", TOPIC): THROTTLED})
+    writer = Writer(cluster.bootstrap, scale.partitions)
+    for _ in range(scale.megabytes):
+        writer.write(1000)
+        writer.flush()
+    return writer
