@@ -94,6 +94,9 @@ class MemoryTopics:
             ends={number: self._ends[topic][number] for number in numbers},
         )
 
+    def topic_id(self, topic: str) -> str | None:
+        return self._ids[topic] if topic in self._records else None
+
     def group_offsets(
         self, topics: Collection[str], groups: Collection[str] | None = None
     ) -> dict[str, dict[TopicPartition, int]]:
@@ -262,6 +265,9 @@ class _GivenRecords:
         starts = {number: min(log) for number, log in logs.items()}
         ends = {number: max(log) + 1 for number, log in logs.items()}
         return TopicExtent(topic_id=topic, starts=starts, ends=ends)
+
+    def topic_id(self, topic: str) -> str | None:
+        return topic if topic in self._logs else None
 
     def tombstone_retention_ms(self, topic: str) -> int | None:
         del topic

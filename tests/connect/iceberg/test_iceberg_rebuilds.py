@@ -3,6 +3,7 @@
 from collections.abc import Callable
 from datetime import time
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -14,6 +15,7 @@ from pyiceberg.types import BooleanType, IntegerType, NestedField, StringType
 from harness.change_pipeline import Pipeline, Time, Timestamp, lose_a_delete_in_a_restore, rename_key, resume_late
 from harness.iceberg_lake import Lake
 from harness.rebuild_cases import CASES, Store, remove_time_limits, values
+from ottla.client import ErrorCode, KafkaError
 
 
 class Tables:
@@ -67,6 +69,35 @@ def test_offsets_that_went_back_cause_a_rebuild(store: Store) -> None:
         copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
         copy.settle()
     assert values(store, "id", "n") == [(1, 0), (2, 0)]
+
+
+def test_a_users_table_is_named_after_a_restore(store: Store, lake: Lake) -> None:
+    store.create("t")
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1, n=True)
+        with copy.undone_by_restore():
+            copy.write(id=9, n=True)
+            copy.settle()
+        copy.write(id=2, n=True)
+        copy.run()
+        assert "lake.t may differ from its source, because its topic was restored" in copy.status
+        assert values(store, "id") == [(1,), (2,), (9,)]
+        lake.table("lake.t").delete()
+        copy.tasks[0].offsets.clear()
+        copy.tasks[0].restart()
+        copy.settle()
+    assert values(store, "id") == [(1,), (2,)]
+
+
+def test_an_offline_partition_does_not_keep_the_sink_from_starting(
+    store: Store, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Only a leader knows the offsets."""
+    with Pipeline(store.settings) as copy:
+        copy.write(id=1)
+        monkeypatch.setattr(copy.topics, "extent", Mock(side_effect=KafkaError(ErrorCode.LEADER_NOT_AVAILABLE)))
+        copy.run()
+    assert values(store, "id") == [(1,)]
 
 
 def test_a_users_numeric_column_takes_no_text_that_it_would_change(store: Store, lake: Lake) -> None:

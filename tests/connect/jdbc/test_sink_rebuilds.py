@@ -26,6 +26,7 @@ from ottla.connect.connectors.jdbc.sink.rebuilding import positions
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
 from ottla.connect.tasks.contexts import owner_of
+from ottla.connect.testing import SinkTester
 
 SETTINGS = {
     "connector.class": DEBEZIUM_SINK,
@@ -383,6 +384,35 @@ def test_a_restored_topic_causes_a_rebuild(db: Db, task_count: int, keeps_ids: b
             task.restart()
         copy.write(id=3, n=0)
         copy.settle()
+
+
+def test_a_sink_leaves_another_sinks_copy_of_a_restored_topic_alone(sqlite: Db) -> None:
+    with pipeline(sqlite) as copy:
+        other = copy.settings | {"name": "other", "collection.name.format": "other"}
+        with SinkTester(other, topics=copy.topics) as stopped:
+            copy.write(id=1, n=0)
+            stopped.consume(copy.topics.records("shop.t"))
+            stopped.flush()
+        with copy.undone_by_restore():
+            copy.settle()
+        copy.settle()
+    assert sqlite.rows() == sqlite.rows("other") == [(1, 0)]
+
+
+def test_emptying_a_copy_does_not_cascade_to_a_users_table(pg: Db) -> None:
+    with pipeline(pg) as copy:
+        copy.write(id=1)
+        copy.settle()
+        pg.run("CREATE TABLE notes (id INT CONSTRAINT about REFERENCES t ON DELETE CASCADE)")
+        pg.run("INSERT INTO notes VALUES (1)")
+        copy.topics.expire("shop.t")
+        copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
+        copy.run()
+        assert pg.rows("notes") == [(1,)]
+        assert "it cannot be replaced: the foreign key about refers to it: remove what" in copy.status
+        pg.run("ALTER TABLE notes DROP CONSTRAINT about")
+        copy.settle()
+    assert (pg.rows(), pg.rows("notes")) == ([], [(1,)])
 
 
 def test_a_topic_without_rows_empties_the_copy_only_on_request(sqlite: Db) -> None:

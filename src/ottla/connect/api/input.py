@@ -21,6 +21,10 @@ class SinkInput(Protocol):
         """Return None if the topic does not exist."""
         ...
 
+    def topic_id(self, topic: str) -> str | None:
+        """Return None if the topic does not exist. Unlike ``extent``, this works while a partition is offline."""
+        ...
+
     def tombstone_retention_ms(self, topic: str) -> int | None:
         """Return the delete.retention.ms of a topic that is only compacted, and None for any other."""
         ...

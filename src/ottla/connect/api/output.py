@@ -29,6 +29,10 @@ class Topics(Protocol):
         """Return None if the topic does not exist."""
         ...
 
+    def topic_id(self, topic: str) -> str | None:
+        """Return None if the topic does not exist. Unlike ``extent``, this works while a partition is offline."""
+        ...
+
     def group_offsets(
         self, topics: Collection[str], groups: Collection[str] | None = None
     ) -> Mapping[str, Mapping[TopicPartition, int]]:

@@ -24,6 +24,9 @@ class TaskInput:
     def extent(self, topic: str) -> TopicExtent | None:
         return self._topics.extent(topic)
 
+    def topic_id(self, topic: str) -> str | None:
+        return self._topics.topic_id(topic)
+
     def tombstone_retention_ms(self, topic: str) -> int | None:
         return self._topics.tombstone_retention_ms(topic)
 

@@ -6,7 +6,15 @@ from contextlib import closing
 from itertools import chain, repeat
 from typing import Any, Final
 
-from ottla.client import ConfigResource, ConsumerRecord, ErrorCode, KafkaError, RecordBatch, TopicPartition
+from ottla.client import (
+    ConfigResource,
+    ConsumerRecord,
+    ErrorCode,
+    KafkaError,
+    RecordBatch,
+    TopicMetadata,
+    TopicPartition,
+)
 from ottla.client._internal import applicable
 from ottla.client.sync import Admin, Consumer
 from ottla.connect.api.output import JsonView, StoredRecord, TopicExtent, Topics
@@ -78,19 +86,18 @@ class KafkaTopics:
         self._consumer: Consumer[bytes, bytes] | None = None
 
     def extent(self, topic: str) -> TopicExtent | None:
-        admin = self._started_admin()
-        try:
-            (metadata,) = admin.describe_topics([topic])
-        except KafkaError as error:
-            if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                return None
-            raise
-        offsets = admin.offsets(metadata)
+        if (metadata := self._metadata(topic)) is None:
+            return None
+        offsets = self._started_admin().offsets(metadata)
         return TopicExtent(
             topic_id=str(metadata.topic_id),
             starts={partition: start for partition, (start, _) in offsets.items()},
             ends={partition: end for partition, (_, end) in offsets.items()},
         )
+
+    def topic_id(self, topic: str) -> str | None:
+        metadata = self._metadata(topic)
+        return None if metadata is None else str(metadata.topic_id)
 
     def group_offsets(
         self, topics: Collection[str], groups: Collection[str] | None = None
@@ -155,6 +162,15 @@ class KafkaTopics:
                 client.close()
         self._consumer = None
         self._admin = None
+
+    def _metadata(self, topic: str) -> TopicMetadata | None:
+        try:
+            (metadata,) = self._started_admin().describe_topics([topic])
+        except KafkaError as error:
+            if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
+                return None
+            raise
+        return metadata
 
     def _started_admin(self) -> Admin:
         if self._admin is None:

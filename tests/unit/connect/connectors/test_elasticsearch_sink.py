@@ -7,8 +7,9 @@ from typing import Any
 
 import pytest
 
-from harness.change_pipeline import Pipeline
+from harness.change_pipeline import Pipeline, rename_key
 from harness.http_stub import Reply, Request, Stub, http_stub
+from ottla.client import TopicPartition
 from ottla.connect.api import (
     BadRecordError,
     DataType,
@@ -268,3 +269,20 @@ def test_max_retries_limits_the_requests_for_held_indexes(is_late: bool, monkeyp
         for expected in (RetriableError, RetriableError, UnavailableError):
             with pytest.raises(expected):
                 copy.run(1)
+
+
+@pytest.mark.parametrize(("offset", "waits"), [(0, True), (1, True), (3, False)])
+def test_a_users_index_waits_only_at_a_new_key_that_it_does_not_have_yet(
+    server: Stub, offset: int, waits: bool
+) -> None:
+    """Releases up to 0.4 wrote on after a new key, and their indexes continue."""
+    with Pipeline(CONFIG | COPY | {"connection.url": server.url}) as copy:
+        copy.write(id=1, n=0)
+        rename_key(copy, [1])
+        copy.write("nr", nr=2, n=2)
+        copy.tasks[0].offsets[TopicPartition("shop.t", 0)] = offset
+        for _ in range(2):
+            copy.tasks[0].restart()
+            copy.run(1)
+            assert ("the key of its records has changed" in copy.status) == waits
+    assert any({"nr": 2, "n": 2} in bulk for bulk in bulks(server)) != waits

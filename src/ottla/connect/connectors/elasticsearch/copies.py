@@ -42,7 +42,7 @@ class Copies:
         self._indexes = indexes
         self._held = held
         self._known: dict[str, _Known] = {}
-        self._first_keys: dict[tuple[str, str], dict[str, str]] = {}
+        self._keys: dict[tuple[str, str], dict[str, str]] = {}
         """By topic, for the indexes that the sink has not created."""
 
     def admits(self, action: Action) -> bool:
@@ -57,7 +57,7 @@ class Copies:
         if known is None or time.monotonic() >= known.check_time:
             known = self._load(action)
         if known.state is None:
-            return self._has_first_key(action, known)
+            return self._keeps_key(action, known)
         if self._held.is_from_another_log(index, known.state.positions):
             self._held.hold(RebuildNeededError(index, positions.REASON), record)
             return False
@@ -97,7 +97,7 @@ class Copies:
             self._known.pop(name, None)
             self._indexes.forget(name)
 
-    def _has_first_key(self, action: Action, known: _Known) -> bool:
+    def _keeps_key(self, action: Action, known: _Known) -> bool:
         """Hold a user's index at another key. An ID has only the key's values, so the two keys' documents would mix."""
         index = action.index
         record = action.record
@@ -105,13 +105,13 @@ class Copies:
             return True
         key = key_of(record.key_schema)
         place = (index, record.topic_partition.topic)
-        if place not in self._first_keys:
-            first = self._held.first_change(index, record)
-            fields = () if first is None else first.layout.fields[: first.layout.key_size]
-            self._first_keys[place] = key_of(DataType("struct", fields=fields)) or key
-        if key != self._first_keys[place]:
+        if place not in self._keys:
+            earlier = self._held.earlier_change(*place)
+            fields = () if earlier is None else earlier.layout.fields[: earlier.layout.key_size]
+            self._keys[place] = key_of(DataType("struct", fields=fields)) or key
+        if key != self._keys[place]:
             problem = (
-                f"the key of its records has changed from {describe_key(self._first_keys[place])} to "
+                f"the key of its records has changed from {describe_key(self._keys[place])} to "
                 f"{describe_key(key)}, and the sink replaces only indexes that it has created: "
                 "delete the index, and the sink builds a new one"
             )
@@ -140,11 +140,11 @@ class Copies:
     def _create(self, action: Action) -> None:
         lacks_rows = self._held.has_earlier_records(action.index, action.record)
         topic, number = action.record.topic_partition
-        extent = self._context.input.extent(topic)
+        topic_id = self._context.input.topic_id(topic)
         state = CopyState(
             key=key_of(action.record.key_schema),
             types=types_of(self._wanted(action)),
-            positions=() if extent is None else (positions.Position(topic, extent.topic_id, number, 0),),
+            positions=() if topic_id is None else (positions.Position(topic, topic_id, number, 0),),
             rebuild_reason="it is new, and its topic has earlier records" if lacks_rows else "",
         )
         self._cluster.create_index(action.index, {"mappings": meta_with(state, {})})

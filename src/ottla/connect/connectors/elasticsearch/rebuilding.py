@@ -108,11 +108,11 @@ class IndexTarget:
     def swap(self, ends: Mapping[TopicPartition, int]) -> None:
         new = self._new
         assert new is not None
-        extents = {topic: self._tools.context.input.extent(topic) for topic, _ in ends}
+        ids = {topic: self._tools.context.input.topic_id(topic) for topic in {partition.topic for partition in ends}}
         positions = [
-            Position(topic, extent.topic_id, number, end)
+            Position(topic, topic_id, number, end)
             for (topic, number), end in ends.items()
-            if (extent := extents[topic]) is not None
+            if (topic_id := ids[topic]) is not None
         ]
         old = self._cluster.definitions(self._old).get(self._old)
         if old is None:

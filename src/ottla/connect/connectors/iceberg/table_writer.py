@@ -5,6 +5,7 @@ before those offsets. So no record is added twice, whether the other writer is a
 """
 
 from collections.abc import Callable, Iterable
+from typing import Final
 
 from msgspec import Struct
 from pyiceberg.catalog import Catalog
@@ -34,6 +35,8 @@ from ottla.connect.connectors.iceberg.replacements import MissingValueError, Rep
 from ottla.connect.connectors.iceberg.routing import Change, Operation, UnfitRecordError
 from ottla.connect.connectors.iceberg.settings import TableOptions
 from ottla.connect.connectors.iceberg.snapshots import FileChanges, add_snapshot
+
+_REFILL_REMEDY: Final = "stop the connector, empty or drop the table, and reset the offsets"
 
 
 class TaskResources(Struct, frozen=True, kw_only=True):
@@ -113,9 +116,13 @@ class TableWriter:
         if table is None:
             return False
         self._stored = stored_offsets(table.metadata, self._task.connector, self._options.branch)
-        if self._destination.is_own and self._task.is_from_another_log(self._name, positions_in(self._stored)):
-            self._destination.close()
-            raise RebuildNeededError(self._name, positions.REASON)
+        is_own = self._destination.is_own
+        is_copy = is_own or (self._options.replaces_rows and change.is_captured)
+        if is_copy and self._task.is_from_another_log(self._name, positions_in(self._stored)):
+            if is_own:
+                self._destination.close()
+                raise RebuildNeededError(self._name, positions.REASON)
+            self._task.warn(f"{self._name} may differ from its source, because {positions.REASON}: {_REFILL_REMEDY}")
         self._firsts = first_offsets(table.metadata, self._task.connector, self._options.branch)
         self._task.show_incomplete(self._name, incomplete_rows(table, self._task.connector, self._options.branch))
         return True
@@ -135,7 +142,7 @@ class TableWriter:
         if adds_a_row and offset < self._firsts.get(partition, 0):
             self._task.warn(
                 f"{self._name} lacks records that are skipped, because it got later ones after it was created or "
-                "emptied: to write them, stop the connector, empty or drop the table, and reset the offsets"
+                f"emptied: to write them, {_REFILL_REMEDY}"
             )
 
     def _truncate(self, partition: str) -> None:

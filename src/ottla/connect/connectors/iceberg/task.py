@@ -182,11 +182,10 @@ class IcebergSinkTask(SinkTask):
 
     def _stored_names(self, partitions: Collection[TopicPartition]) -> dict[TopicPartition, str]:
         """Return the names that partitions have in a table's offsets."""
-        extents = {topic: self._context.input.extent(topic) for topic in {partition.topic for partition in partitions}}
-        ids = {topic: extent.topic_id for topic, extent in extents.items() if extent is not None}
+        topics = {partition.topic for partition in partitions}
+        ids = {topic: self._context.input.topic_id(topic) or "" for topic in topics}
         return {
-            partition: f"{partition.topic}:{partition.partition}:{ids.get(partition.topic, '')}"
-            for partition in partitions
+            partition: f"{partition.topic}:{partition.partition}:{ids[partition.topic]}" for partition in partitions
         }
 
     def _write_all(self, records: Sequence[SinkRecord], only: str | None = None) -> None:

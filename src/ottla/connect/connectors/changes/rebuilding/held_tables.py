@@ -163,14 +163,19 @@ class HeldTables:
         """Return True if the topics from which a table was written up to these positions have been replaced."""
         if table in self._from_this_log:
             return False
-        if is_from_another_log(positions, self._context.input.extent):
+        # The connector may have lost the right to describe a topic that it no longer reads.
+        subscribed = (position for position in positions if position.topic in self._context.partition_counts)
+        if is_from_another_log(subscribed, self._context.input.extent):
             return True
         self._from_this_log.add(table)
         return False
 
-    def first_change(self, table: str, record: SinkRecord) -> Change | None:
-        """Return the oldest write that a record's topic has for a table, if that can be read now."""
-        return None if self._is_catching_up else self.routes.first_change(record.topic_partition.topic, table)
+    def earlier_change(self, table: str, topic: str) -> Change | None:
+        """Return a table's last write before the committed offsets, or else its first, if a topic can be read now."""
+        if self._is_catching_up:
+            return None
+        ends = {partition.partition: end for partition, end in self._committed.items() if partition.topic == topic}
+        return self.routes.last_change(topic, table, ends) or self.routes.first_change(topic, table)
 
     def missed(self, partition: TopicPartition, offsets: range) -> None:
         self._gaps.note_missed(partition, offsets)

@@ -8,6 +8,7 @@ from ottla.connect.api import BadRecordError, SinkContext, SinkRecord, TopicPart
 from ottla.connect.connectors.changes.rows import Change
 
 _SAMPLE_RECORDS_MAX: Final = 100_000
+_TAIL_OFFSETS_MIN: Final = 100
 
 ReadChanges = Callable[[Sequence[SinkRecord]], tuple[list[Change], int]]
 """Returns the changes of the valid records, and the number of the others."""
@@ -60,6 +61,16 @@ class Routes:
             self._first_changes[topic, table] = oldest
         return self._first_changes.get((topic, table))
 
+    def last_change(self, topic: str, table: str, ends: Mapping[int, int]) -> Change | None:
+        """Return the newest of a table's writes before some offsets of a topic's partitions."""
+        if (extent := self._context.input.extent(topic)) is None:
+            return None
+        lasts = (
+            self._last_write(topic, table, number, range(extent.starts[number], min(end, ends.get(number, 0))))
+            for number, end in extent.ends.items()
+        )
+        return max(filter(None, lasts), key=lambda change: change.record.timestamp_ms or 0, default=None)
+
     def sample(self, topic: str) -> None:
         """Read the first records of a topic, unless that was done."""
         if topic in self._sampled or (extent := self._context.input.extent(topic)) is None:
@@ -76,6 +87,22 @@ class Routes:
                     self._sampled.add(topic)
                 if topic in self._sampled or not batch.records:
                     return
+
+    def _last_write(self, topic: str, table: str, number: int, offsets: range) -> Change | None:
+        """Read ever longer ranges, from the end of the offsets backwards."""
+        last = None
+        size = _TAIL_OFFSETS_MIN
+        while offsets and last is None:
+            tail = offsets[-size:]
+            batches = self._context.input.read(topic, {number: tail.start}, {number: tail.stop})
+            with closing(batches), suppress(BadRecordError):
+                for batch in batches:
+                    changes, _ = self._read(batch.records)
+                    writes = (each for each in reversed(changes) if each.table == table and each.action == "upsert")
+                    last = next(writes, last)
+            offsets = offsets[:-size]
+            size *= 2
+        return last
 
 
 def has_earlier_records(

@@ -269,8 +269,7 @@ class KeylessTables:
 
     def _topic_id(self, topic: str) -> str:
         if topic not in self._topic_ids:
-            extent = self._context.input.extent(topic)
-            self._topic_ids[topic] = "" if extent is None else extent.topic_id
+            self._topic_ids[topic] = self._context.input.topic_id(topic) or ""
         return self._topic_ids[topic]
 
     def _position(self, database: Database, name: str) -> _Position | None:

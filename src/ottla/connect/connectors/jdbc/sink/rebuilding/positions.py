@@ -24,7 +24,7 @@ log = get_logger(__name__)
 
 TABLE: Final = "_ottla_positions"
 _COLUMNS: Final = (
-    "id CHAR(12) PRIMARY KEY, table_name TEXT, "
+    "id CHAR(12) PRIMARY KEY, connector CHAR(12), table_name TEXT, "
     "topic VARCHAR(249), topic_id VARCHAR(40), partition_number INTEGER, next_offset BIGINT"
 )
 _STORE_SECONDS: Final = 10.0
@@ -39,6 +39,8 @@ class Positions:
     def __init__(self, context: SinkContext, routes: Routes) -> None:
         self._context = context
         self._routes = routes
+        self._connector = digest(context.name)
+        """Another sink may copy the same topics to other tables, which this one cannot rebuild."""
         self._unchecked: set[str] = set()
         """The topics whose copies are not known to be from their present log."""
         self._replaced: dict[str, tuple[str, ...]] = {}
@@ -107,20 +109,22 @@ class Positions:
     def _store(self, database: Database, table: str, partition: TopicPartition, end: int) -> None:
         topic, number = partition
         if topic not in self._topic_ids:
-            if (extent := self._context.input.extent(topic)) is None:
+            if (topic_id := self._context.input.topic_id(topic)) is None:
                 return
-            self._topic_ids[topic] = extent.topic_id
+            self._topic_ids[topic] = topic_id
         if not database.columns(TABLE):
             _create(database)
-        identity = digest(table, topic, number)
-        values = ", ".join(map(database.literal, (identity, table, topic, self._topic_ids[topic], number, end)))
+        identity = digest(self._connector, table, topic, number)
+        row = (identity, self._connector, table, topic, self._topic_ids[topic], number, end)
+        values = ", ".join(map(database.literal, row))
         conflict = "DUPLICATE KEY UPDATE" if database.dialect == "mysql" else "CONFLICT (id) DO UPDATE SET"
         database.execute(f"INSERT INTO {TABLE} VALUES ({values}) ON {conflict} next_offset = {end}")
 
     def _load(self, database: Database) -> list[tuple[str, Position]]:
         try:
             with about_table(database, TABLE):
-                query = f"SELECT table_name, topic, topic_id, partition_number, next_offset FROM {TABLE}"
+                columns = "table_name, topic, topic_id, partition_number, next_offset"
+                query = f"SELECT {columns} FROM {TABLE} WHERE connector = '{self._connector}'"
                 rows = database.execute(query) if database.columns(TABLE) else ()
         except TableError:  # Another role owns the table, and ``store`` warns of that.
             return []

@@ -112,16 +112,14 @@ class TableTarget:
     def swap(self, ends: Mapping[TopicPartition, int]) -> None:
         del ends  # They are stored with the requests.
         old = self._old_table()
-        if not self._has_new_table:
-            with about_table(self._database, self._table):
-                if old is not None:
-                    self._database.execute(f"DELETE FROM {old.sql}")  # noqa: S608 - the name is quoted
-            return
         new = self._destinations.find(".".join(self._names().new))
         lost = [] if old is None or new is None else lost_defaults(old, new)
         try:
             with about_table(self._database, self._table):
-                swap(self._database, self._names())
+                if self._has_new_table:
+                    swap(self._database, self._names())
+                elif old is not None:
+                    self._empty(old)
         except TableError as error:
             if error.is_busy:
                 raise
@@ -131,6 +129,12 @@ class TableTarget:
             log.warning(
                 "rebuilt a table without the defaults of dropped or retyped columns", table=self._table, columns=lost
             )
+
+    def _empty(self, table: Table) -> None:
+        for key in table.constraints.children:
+            if key.cascades and key.child != key.parent:
+                raise TableError(self._table, f"the foreign key {key.name} refers to it")
+        self._database.execute(f"DELETE FROM {table.sql}")  # noqa: S608 - the name is quoted
 
     def _old_table(self) -> Table | None:
         self._destinations.forget_constraints()
