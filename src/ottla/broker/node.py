@@ -22,7 +22,8 @@ from typing import TYPE_CHECKING
 from ottla.broker.cluster.broker_channel import BrokerChannel
 from ottla.broker.cluster.controller_channel import ClusterController
 from ottla.broker.cluster.departure import wait_departed
-from ottla.broker.cluster.lifecycle import BrokerLifecycle, LifecycleSettings, LocalController
+from ottla.broker.cluster.lifecycle import BrokerLifecycle, LocalController
+from ottla.broker.cluster.registration import previous_broker_epoch, registration_of
 from ottla.broker.cluster.topic_creation import TopicCreator
 from ottla.broker.configs.dynamic_config import DynamicConfig
 from ottla.broker.coordinators.group.coordinator import GroupCoordinator
@@ -294,7 +295,8 @@ class Node:
             loader=loader,
             login=incarnation.controller_login,
         )
-        self._lifecycle = self._make_lifecycle(identity.cluster_id, incarnation, loader)
+        settings = registration_of(config, identity.cluster_id, incarnation, self._listeners.endpoints(), self._store)
+        self._lifecycle = BrokerLifecycle(settings=settings, channel=self._controller, loader=loader)
         return identity.cluster_id
 
     async def _join_quorum(self, cluster_id: str, authorization: Authorization) -> None:
@@ -385,7 +387,7 @@ class Node:
 
         parts = BrokerParts(
             config=lambda: self._dynamic.current,
-            ended_epoch=self._previous_broker_epoch(),
+            ended_epoch=previous_broker_epoch(self._store),
             partitions=self.partitions,
             store=self._store,
             channel=self._new_other_brokers,
@@ -516,31 +518,6 @@ class Node:
             self._move_coordinators(self._client_image())
         if self._fetchers is not None:
             self._fetchers.report_room()
-
-    def _previous_broker_epoch(self) -> int:
-        """Return the epoch of the last process in the log directories, or -1 unless it has left all its data there."""
-        epochs = {directory.broker_epoch for directory in self._store.directories}
-        return epochs.pop() if len(epochs) == 1 else -1
-
-    def _make_lifecycle(self, cluster_id: str, incarnation: Incarnation, loader: MetadataLoader) -> BrokerLifecycle:
-        config = self.config
-        directories = [directory for directory in self._store.directories if directory.failure is None]
-        return BrokerLifecycle(
-            settings=LifecycleSettings(
-                node_id=config.node_id,
-                cluster_id=cluster_id,
-                incarnation_id=incarnation.incarnation_id,
-                endpoints=self._listeners.endpoints(),
-                controller_endpoints=incarnation.controller_endpoints if config.is_controller else None,
-                log_dirs=tuple(directory.directory_id for directory in directories),
-                rack=config.rack,
-                previous_epoch=self._previous_broker_epoch(),
-                heartbeat_interval_ms=config.registration.heartbeat_interval_ms,
-                registration_timeout_ms=config.registration.initial_timeout_ms,
-            ),
-            channel=self._controller,
-            loader=loader,
-        )
 
     def _make_partitions(self) -> Partitions:
         config = self.config
