@@ -11,8 +11,10 @@ from harness.credentials import Authority, jaas
 from harness.processes import free_port
 from harness.secured_nodes import SECRET, until
 from ottla.broker.node import Node
-from ottla.client import Admin, ConfigResource, Producer, ScramSha512, Tls
+from ottla.cli.calls.decommission import Decommissioning, Options
+from ottla.client import Acl, Admin, ConfigResource, Producer, ScramSha512, Tls
 from ottla.config.broker import BrokerConfig
+from ottla.operations.membership.members import read_membership
 
 SCRAM = "SCRAM-SHA-512"
 
@@ -32,6 +34,9 @@ def configs(directory: Path, authority: Authority, between_brokers: str, *passwo
         "ottla.bootstrap.scram.credentials": f"{SCRAM}=[name=node,password={SECRET}]",
         "transaction.state.log.num.partitions": "1",
         "ottla.flush": "never",
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "allow.everyone.if.no.acl.found": "true",
+        "super.users": "User:node",
     }
     return [
         BrokerConfig.parse(
@@ -91,6 +96,11 @@ def test_a_new_cluster_forms_and_replicates(tmp_path: Path, between_brokers: str
                 while (status := await admin.describe_balancer()) is None or status.state != "balanced":
                     await asyncio.sleep(0.1)
                 assert [load.size > 900_000 for load in status.brokers] == [True] * 3
+                await admin.create_acls([Acl("topic", "t", "User:alice", "all", "deny")])
+            await until(lambda: all(node.partitions.image.acls for node in nodes))
+            async with Admin(nodes[0].bootstrap, **as_alice) as admin:
+                leaving = await Decommissioning(admin, 3, Options(throttle=1)).assess(await read_membership(admin))
+                assert any("may not describe t," in row.finding for row in leaving.failures)
 
     asyncio.run(asyncio.wait_for(scenario(), 100))
 

@@ -7,7 +7,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.model import TopicPartition
-from ottla.model.disk_reserve import disk_levels
+from ottla.model.disk_reserve import DiskLevels, disk_levels
 from ottla.wire.balancer import DirectoryLoad
 
 Replicas = tuple[int, ...]
@@ -17,6 +17,8 @@ Plan = dict[TopicPartition, Replicas]
 UNLIMITED: Final = 2**63
 HEADROOM: Final = 1.25
 """Moves leave this multiple of a disk's warning level free, so that a target does not need relief soon afterwards."""
+LOG_MULTIPLE: Final = 10
+"""A disk with this multiple of its logs free is not nearly full, whatever else is on it: think of a laptop."""
 
 
 class Reason(StrEnum):
@@ -55,6 +57,8 @@ class Broker(Struct, frozen=True, kw_only=True):
     """0 if it is not known."""
     room: int = UNLIMITED
     """What it may receive; negative if not even an empty replica."""
+    margin: int = 0
+    """What it can receive in addition before its disks are full. Only a move that a user asks for may use it."""
     excess: int = 0
     """What has to leave its nearly full disks."""
     crowded: frozenset[TopicPartition] = frozenset()
@@ -74,15 +78,17 @@ def broker_with(directories: Sequence[DirectoryLoad], *, rack: str | None, assig
     """
     known = [directory for directory in directories if directory.total_bytes > 0]
     rooms = []
+    free_bytes = 0
     excess = 0
     crowded: set[TopicPartition] = set()
     full = False
     for directory in known:
         levels = disk_levels(directory.total_bytes, directory.reserve_bytes)
-        room = directory.usable_bytes - int(levels.warning * HEADROOM)
+        room = _room(directory, levels, HEADROOM)
         if not directory.cordoned:
             rooms.append(room)
-        if directory.usable_bytes < levels.warning:
+            free_bytes += max(directory.usable_bytes - levels.resume, 0)
+        if _room(directory, levels, 1) < 0:
             excess -= room
             crowded.update(TopicPartition(topic, index) for topic, sizes in directory.sizes.items() for index in sizes)
         full = full or directory.usable_bytes < levels.resume
@@ -91,7 +97,20 @@ def broker_with(directories: Sequence[DirectoryLoad], *, rack: str | None, assig
         assignable=assignable and any(not directory.cordoned for directory in directories),
         capacity=sum(directory.total_bytes for directory in known),
         room=min(rooms, default=UNLIMITED),
+        margin=free_bytes - min(rooms, default=0),
         excess=excess,
         crowded=frozenset(crowded),
         full=full,
     )
+
+
+def _room(directory: DirectoryLoad, levels: DiskLevels, headroom: float) -> int:
+    """Return the bytes that a directory can get until only ``headroom`` times its level is free.
+
+    That level is the warning level, or ``LOG_MULTIPLE`` times the logs if that is less, but at least twice the reserve.
+    """
+    usable = directory.usable_bytes
+    log_bytes = sum(size for sizes in directory.sizes.values() for size in sizes.values())
+    multiple = headroom * LOG_MULTIPLE
+    beside_logs = min((usable - multiple * log_bytes) / (1 + multiple), usable - headroom * 2 * levels.reserve)
+    return int(max(usable - headroom * levels.warning, beside_logs))

@@ -126,6 +126,11 @@ class Draft:
         """Return True if the broker is assignable, and its disks can take the partition."""
         return self._room.get(broker, -1) >= self.bytes_to_copy(number, broker)
 
+    def fits(self, number: int, broker: int) -> bool:
+        """Like ``has_room``, but the disks may become nearly full."""
+        room = self._room.get(broker)
+        return room is not None and room + self.brokers[broker].margin >= self.bytes_to_copy(number, broker)
+
     def rack_count(self, replicas: Iterable[int]) -> int:
         """Return the number of failure domains. A broker without a rack is one of its own."""
         return len({self._racks.get(broker, broker) for broker in replicas})
@@ -143,18 +148,22 @@ class Draft:
         others = [broker for broker in replicas if broker != old]
         return not self.shares_rack(new, others) or self.shares_rack(old, others)
 
-    def best_target(self, number: int, others: Replicas, candidates: Iterable[int]) -> int | None:
+    def best_target(
+        self, number: int, others: Replicas, candidates: Iterable[int], *, is_requested: bool = False
+    ) -> int | None:
         """Return the broker for one more replica beside ``others``: in a new rack, and with the least load."""
         topic = self.partitions[number].topic
         size = self.size.amounts[number]
         used = {self._racks[broker] for broker in others if broker in self._racks}
 
-        def rank(broker: int) -> tuple[bool, float, int, int, int]:
+        def rank(broker: int) -> tuple[bool, bool, float, int, int, int]:
             level = (self.size.totals[broker] + size) / self.weights[broker] if size else 0
             shared = self._racks.get(broker) in used
-            return shared, level, self.count.totals[broker], self.by_topic[topic, broker], broker
+            is_tight = is_requested and not self.has_room(number, broker)
+            return shared, is_tight, level, self.count.totals[broker], self.by_topic[topic, broker], broker
 
-        free = (broker for broker in candidates if broker not in others and self.has_room(number, broker))
+        can_take = self.fits if is_requested else self.has_room
+        free = (broker for broker in candidates if broker not in others and can_take(number, broker))
         return min(free, key=rank, default=None)
 
     def _reserve(self, broker: int, size: int) -> None:

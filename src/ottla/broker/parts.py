@@ -125,7 +125,7 @@ class Parts(Struct, frozen=True, kw_only=True, dict=True):
         return await asyncio.to_thread(describe_directories, self.store)
 
     def describe_disks(self) -> BrokerDisks:
-        return describe_disks(self.store)
+        return describe_disks(self.store, self.partitions.offline())
 
 
 Build = Callable[[Parts], Handler]

@@ -252,7 +252,7 @@ async def _directories(admin: "Admin", silent: set[int]) -> list[HealthRow]:
 
 
 def check_disks(node_id: int, directories: "Sequence[LogDirDescription]") -> Iterator[HealthRow]:
-    """Yield a row for each directory of a broker that is offline, full or nearly full."""
+    """Yield a row for each directory of a broker that is offline, full or nearly full, and for damaged logs."""
     for directory in directories:
         where = f"{directory.path} of broker {node_id}"
         if directory.error is not None:
@@ -261,6 +261,10 @@ def check_disks(node_id: int, directories: "Sequence[LogDirDescription]") -> Ite
             yield from _check_reserve(where, directory.disk, f"{_largest_topic(directory)}{MAKE_ROOM}")
         elif directory.total_bytes > 0 and directory.usable_bytes >= 0:
             yield from _check_without_reserve(where, directory)
+    # The replicas of a failed directory need no finding of their own.
+    if directories and directories[0].offline_replicas and all(directory.error is None for directory in directories):
+        names = shown_names(sorted(map(str, directories[0].offline_replicas)))
+        yield problem(DIRECTORIES, f"broker {node_id} cannot open the logs of {names}", "its log has the reason.")
     metadata = directories[0].metadata_disk if directories else None
     # On a disk that it shares with a log directory, it needs no finding of its own.
     if metadata is not None and all(directory.total_bytes != metadata.total_bytes for directory in directories):

@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Mapping, Sequence
+from contextlib import suppress
 from typing import Final
 
 from msgspec import Struct
@@ -22,6 +23,8 @@ Sizes = dict[tuple[TopicPartition, int], int]
 IDLE_SECONDS: Final = 1.0
 """If no log grows in this time, the traffic is not measured any longer."""
 TRAFFIC_SECONDS: Final = 5.0
+ANSWER_SECONDS: Final = 5.0
+"""How long a broker that hangs may delay the list of partitions."""
 OFFLINE, FEW, BEHIND, MOVING, OTHER_LEADER = "offline", "under-min-isr", "under-replicated", "moving", "not-preferred"
 STATES = (OFFLINE, FEW, BEHIND, MOVING, OTHER_LEADER)
 
@@ -38,6 +41,8 @@ class ClusterSnapshot(Struct, frozen=True, kw_only=True):
     moves: Mapping[TopicPartition, Reassignment]
     offline: frozenset[TopicPartition]
     brokers: Mapping[int, Broker] = {}
+    unlisted_topics: frozenset[str] = frozenset()
+    """They have logs but no metadata: this user may not describe them, or they were just created or deleted."""
 
     def layout(self, chosen: Iterable[TopicPartition]) -> Layout:
         """Return the planner for changes of these partitions."""
@@ -79,7 +84,10 @@ async def picture(admin: Admin, *, traffic_seconds: float = 0) -> ClusterSnapsho
         for partition in topic.partitions.values()
         if partition.leader < 0
     )
-    return ClusterSnapshot(partitions=partitions, racks=racks, moves=moves, offline=offline, brokers=brokers)
+    unlisted = frozenset(partition.topic for partition, _ in sizes) - {topic.name for topic in topics}
+    return ClusterSnapshot(
+        partitions=partitions, racks=racks, moves=moves, offline=offline, brokers=brokers, unlisted_topics=unlisted
+    )
 
 
 async def _measure(admin: Admin, seconds: float) -> tuple[Directories, Sizes]:
@@ -151,12 +159,14 @@ async def place_rows(admin: Admin, topics: Sequence[TopicMetadata]) -> list[Plac
     """Return all partitions of the topics, each with its states."""
     moves = await moves_in_progress(admin)
     wanted = await min_isr(admin, [topic.name for topic in topics])
+    unopened = await _offline_replicas(admin)
     rows = []
     for topic in topics:
         for metadata in sorted(topic.partitions.values(), key=lambda partition: partition.partition):
-            move = moves.get(TopicPartition(topic.name, metadata.partition))
+            key = TopicPartition(topic.name, metadata.partition)
+            move = moves.get(key)
             found = {
-                OFFLINE: metadata.leader < 0,
+                OFFLINE: metadata.leader < 0 or (key, metadata.leader) in unopened,
                 FEW: len(metadata.isr) < min(wanted.get(topic.name, 1), len(metadata.replicas)),
                 BEHIND: len(metadata.isr) < len(metadata.replicas) and move is None,
                 MOVING: move is not None,
@@ -174,6 +184,21 @@ async def place_rows(admin: Admin, topics: Sequence[TopicMetadata]) -> list[Plac
             )
             rows.append(row)
     return rows
+
+
+async def _offline_replicas(admin: Admin) -> set[tuple[TopicPartition, int]]:
+    """Return the replicas whose brokers could not open their logs. The metadata does not show that."""
+    described: Directories = {}
+    with suppress(TimeoutError, KafkaError):
+        async with asyncio.timeout(ANSWER_SECONDS):
+            described = await admin.describe_log_dirs(places=())
+    return {
+        (partition, broker)
+        for broker, directories in described.items()
+        if not isinstance(directories, KafkaError)
+        for directory in directories
+        for partition in directory.offline_replicas
+    }
 
 
 async def min_isr(admin: Admin, topics: Sequence[str]) -> dict[str, int]:

@@ -1,7 +1,7 @@
 """Starts and cancels reassignments.
 
 A throttle is set as Apache Kafka's own tool sets it: a rate on the live brokers, and the throttled replicas on the
-topics. It is removed when none of these topics moves any more.
+topics. It is removed when none of these replicas is being added any more.
 """
 
 from collections.abc import Mapping, Sequence
@@ -10,7 +10,7 @@ from typing import Any, Final
 import msgspec
 
 from ottla.balancing.cluster import Reason
-from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, ErrorCode, KafkaError
+from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, ErrorCode, KafkaError, Reassignment
 from ottla.model import TopicPartition
 from ottla.operations.errors import Warn, raise_first
 from ottla.operations.partitions import ClusterSnapshot, moves_in_progress
@@ -101,14 +101,29 @@ async def balancer_status(admin: Admin) -> BalancerStatus | None:
 
 
 async def remove_throttle(admin: Admin, warn: Warn) -> bool:
-    """Remove the throttles of all brokers and topics, if no throttled topic moves. Return True if there were any."""
+    """Remove the throttles of all brokers and topics, if no move needs them. Return True if there were any."""
     changes = await throttles(admin)
-    # The continuous balancer may be moving other topics, with a throttle of its own.
-    if any(ConfigResource("topic", partition.topic) in changes for partition in await moves_in_progress(admin)):
+    if not changes or await is_throttling(admin, await moves_in_progress(admin)):
         return False
-    if changes:
-        await _alter_throttles(admin, changes, warn)
-    return bool(changes)
+    await _alter_throttles(admin, changes, warn)
+    return True
+
+
+async def is_throttling(admin: Admin, moves: Mapping[TopicPartition, Reassignment]) -> bool:
+    """Return True if Kafka's throttle covers any of these moves. The continuous balancer may move other replicas of the
+    same topics, with a throttle of its own."""
+    topics = {ConfigResource("topic", partition.topic) for partition in moves}
+    described = await admin.describe_configs(topics, names=THROTTLED) if topics else {}
+    listed = {
+        resource.name: {replica.strip() for entry in entries for replica in (entry.value or "").split(",")}
+        for resource, entries in described.items()
+        if not isinstance(entries, KafkaError)
+    }
+    return any(
+        not listed.get(partition.topic, set()).isdisjoint(("*", f"{partition.partition}:{broker}"))
+        for partition, move in moves.items()
+        for broker in move.adding
+    )
 
 
 async def throttles(admin: Admin) -> Changes:

@@ -79,7 +79,7 @@ class Layout:
 
     def _target(self, number: int, others: Replicas, candidates: Sequence[int]) -> int:
         draft = self._draft
-        target = draft.best_target(number, others, candidates)
+        target = draft.best_target(number, others, candidates, is_requested=True)
         if target is not None:
             return target
         message = f"no other broker can take a replica of {draft.partitions[number]}"

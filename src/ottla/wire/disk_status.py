@@ -42,6 +42,8 @@ class BrokerDisks(Struct, frozen=True, kw_only=True):
 
     logs: list[DiskStatus]
     metadata: DiskStatus | None = None
+    offline: list[tuple[str, int]] = []
+    """The replicas whose logs it could not open or create. The controller does not know of them."""
 
 
 def full_directories_field(directories: Iterable[Uuid]) -> tuple[tuple[int, bytes], ...]:

@@ -33,6 +33,8 @@ from ottla.client import Acl, Admin, ConfigResource, NewTopic, Plain, Producer
 from ottla.model import TopicPartition
 from ottla.model.backup_status import BackupStatus
 from ottla.net.peer import Peer
+from ottla.operations.health import check_disks
+from ottla.operations.partitions import place_rows
 from ottla.records.batch import iter_headers
 from ottla.records.builder import build_batch
 from ottla.records.reader import read_all_records
@@ -269,6 +271,11 @@ async def test_a_log_that_its_leader_cannot_open_is_offline(tmp_path: Path, monk
         point = await backup.create()
         assert offline_partitions(point.topics) == {("damaged", 0): first.moment_ms}
         assert (await backup.values(point, "damaged"), await backup.values(point, TOPIC)) == ([b"copied"], [b"new"])
+        rows = await place_rows(cluster.admin, await cluster.admin.list_topics())
+        assert {row.topic for row in rows if row.state == ["offline"]} == {"damaged"}
+        directories = (await cluster.admin.describe_log_dirs())[1]
+        assert isinstance(directories, list)
+        assert "broker 1 cannot open the logs of damaged-0" in [row.finding for row in check_disks(1, directories)]
 
 
 async def test_the_moment_of_a_thinned_point_is_restored_with_records_that_no_remaining_point_has(

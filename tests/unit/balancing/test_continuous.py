@@ -156,6 +156,16 @@ def test_a_filling_disk_is_relieved_and_not_filled_again() -> None:
     assert [move.source for move in simulation.started()] == [1] * 4
 
 
+def test_small_logs_are_balanced_on_disks_that_other_files_have_nearly_filled() -> None:
+    simulation = Simulation()
+    simulation.sizes = [GB // 100] * 12
+    simulation.other_files.update(dict.fromkeys((1, 2, 3, 4), 95 * GB))
+    simulation.cluster.join(4)
+    simulation.run(MINUTE)
+    assert simulation.stored() == dict.fromkeys((1, 2, 3, 4), 6 * GB // 100)
+    assert simulation.balancer.status().state == "balanced"
+
+
 def decommission(simulation: Simulation) -> None:
     change = ConfigChange(name=decommission_key(4), operation=ConfigOperation.SET, value="true")
     simulation.cluster.take(simulation.cluster.controller.incremental_alter_configs([(CLUSTER_DEFAULT, [change])]))
@@ -169,7 +179,7 @@ def turn_off(simulation: Simulation) -> None:
     ("event", "detail"),
     [
         (lambda simulation: simulation.kill(4), "broker 4 is down"),
-        (lambda simulation: simulation.other_files.update({4: 95 * GB}), "broker 4 is nearly full"),
+        (lambda simulation: simulation.other_files.update({4: 98 * GB}), "broker 4 is nearly full"),
         (
             lambda simulation: simulation.cluster.take(simulation.cluster.controller.unregister_broker(4)),
             "unregistered",

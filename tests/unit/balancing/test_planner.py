@@ -120,8 +120,18 @@ def test_a_nearly_full_disk_is_relieved_and_takes_nothing() -> None:
     layout = layout_of(partitions, brokers)
     assert layout.balanced() == {TopicPartition("t2", 0): (2,), TopicPartition("t3", 0): (2,)}
     assert set(layout.reasons().values()) == {Reason.DISK}
-    with pytest.raises(NotEnoughBrokers, match="these have too little disk space: 1"):
-        layout_of(partitions, brokers).away_from(2)
+
+
+def test_a_requested_move_may_make_a_disk_nearly_full_but_not_full() -> None:
+    def broker(usable: int) -> Broker:
+        return broker_with([DirectoryLoad(total_bytes=1000 * GB, usable_bytes=usable, sizes={"t": {0: GB}})], rack=None)
+
+    partitions = placed_on(((1,), 6 * GB, 0))
+    (key,) = partitions
+    assert layout_of(partitions, {1: Broker(), 2: broker(8 * GB)}).resized(2) == {key: (1, 2)}
+    assert layout_of(partitions, {2: broker(8 * GB), 3: broker(200 * GB)}).away_from(1) == {key: (3,)}
+    with pytest.raises(NotEnoughBrokers, match="these have too little disk space: 2"):
+        layout_of(partitions, {1: Broker(), 2: broker(7 * GB)}).away_from(1)
 
 
 def any_cluster(random: Random) -> tuple[Partitions, dict[int, Broker]]:

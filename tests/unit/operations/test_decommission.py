@@ -7,13 +7,14 @@ from typing import Any
 
 from harness.memberships import member, membership
 from harness.tables import each_row
+from ottla.balancing.cluster import broker_with
 from ottla.model import TopicPartition
 from ottla.model.decommissioned import decommission_key
 from ottla.operations.membership.decommission import AUTO_JOIN, Departure, Step, check_departure, drain_plan, next_step
 from ottla.operations.membership.members import Member
 from ottla.operations.partitions import ClusterSnapshot
 from ottla.operations.reassignment_plan import Placement
-from ottla.operations.rows import LogDirRow
+from ottla.wire.balancer import DirectoryLoad
 
 GIB = 1024**3
 JOINS = {AUTO_JOIN: "true"}
@@ -25,9 +26,10 @@ def departure(
     *,
     is_recorded: bool = False,
     features: Mapping[str, int] | None = None,
+    usable_gib: Mapping[int, float] = {},
     **given: Any,
 ) -> Departure:
-    """Return the departure of the first member. Each partition has 1 GiB."""
+    """Return the departure of the first member. Each partition has 1 GiB, and each known disk 100 GiB."""
     brokers = {node.node_id: node.broker.rack for node in members if node.broker and node.is_running}
     partitions = {
         TopicPartition("orders", index): Placement(replicas=ids, isr=tuple(set(ids) & set(brokers)), size=GIB)
@@ -35,10 +37,16 @@ def departure(
     }
     offline = frozenset(partition for partition, placed in partitions.items() if not placed.isr)
     defaults = [decommission_key(members[0].node_id)] if is_recorded else []
+    disks = {
+        node_id: broker_with(
+            [DirectoryLoad(total_bytes=100 * GIB, usable_bytes=int(gib * GIB), sizes={})], rack=brokers[node_id]
+        )
+        for node_id, gib in usable_gib.items()
+    }
     return Departure(
         node=members[0],
         cluster=membership(members, defaults=defaults, features=features),
-        snapshot=ClusterSnapshot(partitions=partitions, racks=brokers, moves={}, offline=offline),
+        snapshot=ClusterSnapshot(partitions=partitions, racks=brokers, moves={}, offline=offline, brokers=disks),
         **given,
     )
 
@@ -46,13 +54,6 @@ def departure(
 def findings(leaving: Departure, severity: str = "error") -> str:
     rows = check_departure(leaving, drain_plan(leaving))
     return "; ".join(f"{row.check}: {row.finding}" for row in rows if row.severity == severity)
-
-
-def disk(broker: int, usable_gib: float) -> LogDirRow:
-    sizes: dict[str, Any] = {"topics": 0, "partitions": 0, "size": 0, "largest": []}
-    return LogDirRow(
-        broker=broker, directory="/", error=None, total_bytes=100 * GIB, usable_bytes=int(usable_gib * GIB), **sizes
-    )
 
 
 THREE = [member(1), member(2), member(3)]
@@ -70,7 +71,8 @@ RACKED = [member(1, rack="a"), member(2, rack="b"), member(3, rack="b")]
         (departure(THREE, features={"kraft.version": 0}), "static"),
         (departure([member(1, is_running=False), *THREE[1:]], [(1,)]), "no leader to copy from: orders-0"),
         (departure(RACKED, [(1, 2)]), "fewer racks: orders-0"),
-        (departure(THREE, [(1, 2)] * 2, directories=[disk(3, 2.9)]), "do not fit on the disks of broker 3"),
+        (departure(THREE, [(1, 2)] * 2, usable_gib={3: 3.2}), "do not fit on the disks of broker 3"),
+        (departure(THREE, denied_topics=["secret"]), "may not describe secret"),
         (departure([member(1, "kafka", file=JOINS), member(2, "kafka")]), "would become a voter again"),
         (departure([member(1, "kafka", "controller"), member(2)], has_rejoined=True), "would become a voter again"),
     ],
@@ -82,7 +84,9 @@ def test_a_departure_that_would_harm_the_cluster_is_refused(leaving: Departure, 
 @each_row(
     "leaving",
     [
-        departure(THREE, [(1, 2)] * 2, directories=[disk(3, 3.1)]),
+        departure(THREE, [(1, 2)] * 2, usable_gib={3: 3.3}),
+        departure(THREE, [(1,)] * 8, usable_gib={2: 2.5, 3: 9}),
+        departure([*RACKED, member(4, rack="a")], [(1, 2)], usable_gib={3: 90, 4: 3}),
         departure([member(1, is_running=False), *THREE[1:]], [(1, 2)]),
         departure([member(4, roles="broker"), *THREE], [(4, 1, 2)], features={"kraft.version": 0}),
         departure([*RACKED, member(4, rack="a")], [(1, 2)]),

@@ -5,7 +5,6 @@
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
 from typing import Final
 
 from ottla.balancing.config import BalancerConfig
@@ -23,6 +22,7 @@ log = get_logger(__name__)
 
 BUSY_SECONDS: Final = 0.2
 IDLE_SECONDS: Final = 1.0
+FAILED_SECONDS: Final = 60.0
 
 
 class BalancerService:
@@ -43,9 +43,7 @@ class BalancerService:
             balancer.survey.record_image(self._driver.loader.image, self._clock.now_ms())
             is_active = self._driver.controller is not None
             if is_active:
-                # The next active controller continues from the metadata.
-                with suppress(KafkaError):
-                    await self._step()
+                await self._try_step()
             else:
                 balancer.resign()
             await asyncio.sleep(BUSY_SECONDS if balancer.moves.is_busy else IDLE_SECONDS)
@@ -72,6 +70,18 @@ class BalancerService:
         exposition.gauge("ottla_balancer_queued_partitions", "Partitions that wait for their move.").add(status.queued)
         remaining = exposition.gauge("ottla_balancer_remaining_bytes", "Bytes that the running moves still copy.")
         remaining.add(sum(max(0, move.size - move.copied) for move in running))
+
+    async def _try_step(self) -> None:
+        try:
+            await self._step()
+        except KafkaError as error:
+            # The next active controller continues from the metadata.
+            log.debug("a step of the balancer was not committed", reason=error)
+        except Exception as error:
+            # The same cluster gives the same plan, so this would stop one controller after the other.
+            log.error("the balancer failed, and will plan again", exc_info=error)
+            self._balancer.resign()
+            await asyncio.sleep(FAILED_SECONDS)
 
     async def _step(self) -> None:
         balancer = self._balancer

@@ -157,6 +157,11 @@ class Partitions:
         """Return True if the image of a partition is not applied yet. ``on_late_assignment`` will report when it is."""
         return key in self._backlog
 
+    def offline(self) -> list[TopicPartition]:
+        """Return this broker's replicas whose logs could not be opened or created."""
+        images = ((key, self.image.partition(*key)) for key in self._offline)
+        return [key for key, image in images if image is not None and self._node_id in image.replicas]
+
     def lacked_space(self, key: TopicPartition) -> bool:
         """Return True if a partition is offline until ``create_missing_logs`` finds room for its log."""
         return key in self._lacked_space

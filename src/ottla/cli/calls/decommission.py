@@ -14,11 +14,10 @@ from msgspec.structs import replace
 
 from ottla.cli.calls import reassignment_progress
 from ottla.cli.output.printing import count_text, say, size_text
-from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError
+from ottla.client import Admin, AuthorizationError, ConfigResource, ErrorCode, KafkaError
 from ottla.client._internal import is_retriable
 from ottla.model.decommissioned import decommission_key
 from ottla.operations import reassignment
-from ottla.operations.cluster import log_directories
 from ottla.operations.draining import ALL_BROKERS, CORDONED, draining_brokers
 from ottla.operations.errors import OperationError, raise_first
 from ottla.operations.membership.decommission import (
@@ -99,17 +98,18 @@ class Decommissioning:
         if self._is_unregistered:
             # The quorum lists it for some seconds after its last fetch.
             node = replace(node, is_running=False)
+        snapshot = await picture(self._admin)
         departure = Departure(
             node=node,
             cluster=cluster,
-            snapshot=await picture(self._admin),
+            snapshot=snapshot,
+            denied_topics=await _denied(self._admin, snapshot.unlisted_topics),
             draining=await draining_brokers(self._admin),
             preferred=self._preferred,
             has_rejoined=node.vote is not None and self._is_vote_removed,
         )
         if topics := sorted({partition.topic for partition in departure.partitions}):
-            directories, _ = await log_directories(self._admin)
-            departure = replace(departure, min_isr=await min_isr(self._admin, topics), directories=directories)
+            departure = replace(departure, min_isr=await min_isr(self._admin, topics))
         plan = drain_plan(departure)
         return Assessment(
             departure=departure, plan=plan, checks=[self._overridden(row) for row in check_departure(departure, plan)]
@@ -179,7 +179,9 @@ class Decommissioning:
             raise_first(await reassignment.start(self._admin, snapshot, plan, self._options.throttle, say))
         elif moving:
             say(f"waiting for {count_text(len(moving), 'replica')} to move off broker {self._node_id}")
-            await self._change_throttle(snapshot.racks)
+            # The moves of the continuous balancer have their own rate, and nothing would remove this one.
+            if await reassignment.is_throttling(self._admin, snapshot.moves):
+                await self._change_throttle(snapshot.racks)
         else:
             return
         await reassignment_progress.follow(self._admin, {*plan, *moving})
@@ -236,6 +238,11 @@ async def recommission(admin: Admin, cluster: Membership, node_id: int) -> bool:
     if is_cordoned:
         raise_first(await admin.alter_configs({ConfigResource("broker", str(node_id)): {CORDONED: None}}))
     return is_recorded or is_cordoned
+
+
+async def _denied(admin: Admin, topics: Collection[str]) -> list[str]:
+    described = await admin.describe_configs([ConfigResource("topic", name) for name in topics]) if topics else {}
+    return [resource.name for resource, found in described.items() if isinstance(found, AuthorizationError)]
 
 
 def _may_pass(error: Exception) -> bool:

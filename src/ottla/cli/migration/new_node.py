@@ -33,6 +33,7 @@ _OF_ONE_NODE: Final = (
     "log.dirs",
     "metadata.log.dir",
     "node.id",
+    "ottla.balancer.incoming.replicas",
     "ottla.cluster.id",
     "process.roles",
 )

@@ -98,7 +98,8 @@ class ReplicaSize(Struct, frozen=True, kw_only=True):
 class LogDirDescription(Struct, frozen=True, kw_only=True):
     """A log directory of a broker. Sizes are in bytes, -1 if not known. ``error`` is set if the directory has
     failed. ``disk`` has the reserve of its disk and the time left, and ``metadata_disk`` the same for the broker's
-    separate metadata directory. Apache Kafka reports neither.
+    separate metadata directory. ``offline_replicas`` are those of the broker whose logs it could not open or create.
+    Apache Kafka reports none of the three.
     """
 
     path: str
@@ -108,6 +109,7 @@ class LogDirDescription(Struct, frozen=True, kw_only=True):
     replicas: Mapping[TopicPartition, ReplicaSize]
     disk: DiskStatus | None = None
     metadata_disk: DiskStatus | None = None
+    offline_replicas: frozenset[TopicPartition] = frozenset()
 
 
 async def describe_cluster(cluster: Cluster, *, fenced: bool) -> ClusterDescription:
@@ -274,6 +276,7 @@ async def describe_log_dirs(
                 },
                 disk=next((disk for disk in disks.logs if disk.path == result.log_dir), None),
                 metadata_disk=disks.metadata,
+                offline_replicas=frozenset(TopicPartition(*replica) for replica in disks.offline),
             )
             for result in answer.results
         ]

@@ -14,12 +14,11 @@ from msgspec import Struct
 
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
-from ottla.model.disk_reserve import disk_levels
 from ottla.operations.findings import ok, problem, shown_names, warning
 from ottla.operations.membership.members import Member, Membership
 from ottla.operations.partitions import ClusterSnapshot
 from ottla.operations.reassignment_plan import Layout, NotEnoughBrokers, Plan
-from ottla.operations.rows import HealthRow, LogDirRow
+from ottla.operations.rows import HealthRow
 
 AUTO_JOIN: Final = "controller.quorum.auto.join.enable"
 BOOTSTRAP_SERVERS: Final = "controller.quorum.bootstrap.servers"
@@ -57,7 +56,8 @@ class Departure(Struct, frozen=True, kw_only=True):
     preferred: Collection[int] = ()
     """The brokers that get the replicas where possible."""
     min_isr: Mapping[str, int] = {}
-    directories: Collection[LogDirRow] = ()
+    denied_topics: Collection[str] = ()
+    """The topics that this user may not describe. Their replicas are not in the snapshot, nor counted in ``node``."""
     has_rejoined: bool = False
     """True if the node was a voter again after its vote was removed."""
 
@@ -128,6 +128,7 @@ def check_departure(departure: Departure, plan: Plan) -> list[HealthRow]:
     if departure.node.broker is not None:
         rows.extend(_brokers(departure))
         rows.extend(_offline(departure))
+        rows.extend(_denied(departure))
     if plan:
         rows.extend(_racks(departure, plan))
         rows.extend(_disks(departure, plan))
@@ -237,6 +238,13 @@ def _offline(departure: Departure) -> Iterator[HealthRow]:
         yield problem("partitions", f"no leader to copy from: {shown_names(offline)}", fix)
 
 
+def _denied(departure: Departure) -> Iterator[HealthRow]:
+    if departure.denied_topics:
+        names = shown_names(sorted(departure.denied_topics))
+        fix = "use a login with Describe, DescribeConfigs and AlterConfigs on all topics."
+        yield problem("partitions", f"this login may not describe {names}, whose replicas would be left behind", fix)
+
+
 def _racks(departure: Departure, plan: Plan) -> Iterator[HealthRow]:
     racks = {member.node_id: member.broker.rack for member in departure.cluster.brokers if member.broker is not None}
 
@@ -256,11 +264,8 @@ def _racks(departure: Departure, plan: Plan) -> Iterator[HealthRow]:
 
 
 def _disks(departure: Departure, plan: Plan) -> Iterator[HealthRow]:
-    room: dict[int, int] = {}
-    for directory in departure.directories:
-        if directory.usable_bytes is not None and directory.total_bytes is not None:
-            above_reserve = directory.usable_bytes - disk_levels(directory.total_bytes).reserve
-            room[directory.broker] = room.get(directory.broker, 0) + max(above_reserve, 0)
+    brokers = departure.snapshot.brokers
+    room = {node_id: broker.room + broker.margin for node_id, broker in brokers.items() if broker.capacity}
     incoming = bytes_to_copy(departure.snapshot, plan)
     if full := sorted(broker for broker, size in incoming.items() if size > room.get(broker, size)):
         finding = f"the replicas do not fit on the disks of broker {shown_names(full)}"

@@ -1,5 +1,7 @@
 """Describe a node's log directories for DescribeLogDirs: the space on their disks, and the logs in them."""
 
+from collections.abc import Iterable
+
 from msgspec import Struct
 
 from ottla.model import TopicPartition, Uuid
@@ -27,11 +29,11 @@ class LogDirectoryDescription(Struct, frozen=True, kw_only=True):
     logs: tuple[LogSize, ...]
 
 
-def describe_disks(store: LogStore) -> BrokerDisks:
+def describe_disks(store: LogStore, offline: Iterable[TopicPartition]) -> BrokerDisks:
     """Return the last measurements of the disks. On the event loop."""
     statuses = {directory: directory.reserve.status() for directory in store.all_online()}
     logs = [statuses.pop(directory) for directory in store.directories if directory in statuses]
-    return BrokerDisks(logs=logs, metadata=next(iter(statuses.values()), None))
+    return BrokerDisks(logs=logs, metadata=next(iter(statuses.values()), None), offline=list(offline))
 
 
 def describe_directories(store: LogStore) -> list[LogDirectoryDescription]:
