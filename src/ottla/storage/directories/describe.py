@@ -29,7 +29,7 @@ class LogDirectoryDescription(Struct, frozen=True, kw_only=True):
     logs: tuple[LogSize, ...]
 
 
-def describe_disks(store: LogStore, offline: Iterable[TopicPartition]) -> BrokerDisks:
+def describe_disks(store: LogStore, offline: Iterable[TopicPartition] = ()) -> BrokerDisks:
     """Return the last measurements of the disks. On the event loop."""
     statuses = {directory: directory.reserve.status() for directory in store.all_online()}
     logs = [statuses.pop(directory) for directory in store.directories if directory in statuses]
