@@ -46,9 +46,9 @@ class Keys:
             raise BackupError(f"the key is wrong for {url}", fix)
         raise damage or DamageError(f"{url}/{KEYS} lacks the data key {key_id!r}")
 
-    async def store_if_new(self) -> None:
-        """Call this before a document is written."""
-        if not self._is_stored:
+    async def store_if_missing(self) -> None:
+        """Call this before a document is written. The location may have been emptied under a running ``create``."""
+        if not self._is_stored or not await self._requests.names(KEYS):
             await self._store(self._user_key)
             self._is_stored = True
 

@@ -239,8 +239,8 @@ class BackupStore:
         journal = None
         damaged: dict[int, DamageError] = {}
         successor: Entry | None = None
-        # If the oldest entry is not a base, the one before it is reported as missing.
-        newest_first = range(numbers[-1], max(numbers[0] - 2, 0), -1)
+        # Of each gap before an entry that is not a base, one entry is reported as missing. Thinning leaves long ones.
+        newest_first = sorted({*numbers, *(number - 1 for number in numbers if number > 1)}, reverse=True)
         async with aclosing(read_ahead(newest_first, self._entry_or_damage, READS_IN_FLIGHT)) as entries:
             async for number, entry in entries:
                 if isinstance(entry, DamageError):
@@ -305,7 +305,7 @@ class BackupStore:
         data = encode_document(document)
         if self._keys is None:
             return data
-        await self._keys.store_if_new()
+        await self._keys.store_if_missing()
         key = self._keys.data_key
         return encode_document(Encrypted(version=2, key_id=key.key_id, ciphertext=key.encrypt(name, data)))
 

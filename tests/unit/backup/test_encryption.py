@@ -168,6 +168,15 @@ async def test_the_loser_of_two_first_runs_takes_the_data_key_of_the_winner(tmp_
         assert await reader.read_slice(part(b"data", 0, 4)) == b"data"
 
 
+async def test_a_running_writer_stores_its_key_again_in_a_location_that_was_emptied(tmp_path: Path) -> None:
+    vault = tmp_path / "vault"
+    with opened(vault) as writer, opened(vault) as reader:
+        assert await writer.append_entry(Entry(number=1, entry_id="a", cluster_id="c", is_base=True))
+        shutil.rmtree(vault)
+        assert await writer.append_entry(Entry(number=1, entry_id="b", cluster_id="c", is_base=True))
+        assert (await reader.read_journal()).newest.entry_id == "b"
+
+
 def test_the_same_text_is_the_same_key_from_every_source(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = tmp_path / "secret"
     config = tmp_path / "key.properties"

@@ -171,3 +171,11 @@ async def test_a_restore_reads_only_the_points_around_its_moment(tmp_path: Path)
         await store.delete(entry_name(oldest))
         assert not (await store.read_journal_at(None)).damaged_entries
         assert f"{entry_name(oldest)} is missing" in (await verify(store, lambda *_: None)).damage[0]
+
+
+async def test_a_reader_that_misses_the_base_does_not_ask_for_each_removed_entry(tmp_path: Path) -> None:
+    """A reader also misses it if a prune has just written the next one."""
+    with closing(open_store(str(tmp_path))) as store:
+        for number in (5, 1001):
+            await store.put_document(entry_name(number), Entry(number=number, cluster_id="c"))
+        assert (await store.read_journal(skip_damaged=True)).damaged_entries.keys() == {4, 1000}
