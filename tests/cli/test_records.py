@@ -7,6 +7,7 @@ import shlex
 import signal
 import subprocess
 from collections.abc import Callable
+from pathlib import Path
 from typing import TYPE_CHECKING
 
 import pytest
@@ -190,7 +191,7 @@ def test_consume_ends_when_its_reader_has_gone(ottla: Ottla) -> None:
         assert process.wait(30) == 128 + signal.SIGPIPE
 
 
-def test_a_copy_says_when_it_commits_aborted_records_or_moves_records(ottla: Ottla) -> None:
+def test_a_copy_says_when_it_commits_aborted_records_or_moves_records(ottla: Ottla, tmp_path: Path) -> None:
     source, other = ottla.topic("-p", "2"), ottla.topic("-p", "2")
     with Producer(ottla.bootstrap, transactional_id=source) as producer:
         for value, end in ((b"aborted", producer.abort_transaction), (b"committed", producer.commit_transaction)):
@@ -210,6 +211,8 @@ def test_a_copy_says_when_it_commits_aborted_records_or_moves_records(ottla: Ott
     assert b"aborted" in plain.stdout
     assert b"--isolation read_committed" in plain.stderr
     assert b"--keep-partitions prevents" in ottla("produce", other, "-f", "json", stdin=lines.stdout).stderr
-    ottla("produce", source, "-f", "json", "-H", "copy=1", stdin=lines.stdout)
+    (tmp_path / "own").write_bytes(lines.stdout)
+    (tmp_path / "foreign").write_text('{"topic": "wider", "partition": 7, "offset": 0, "key": "k", "value": "by key"}')
+    ottla("produce", source, "-f", "json", "-H", "copy=1", str(tmp_path / "own"), str(tmp_path / "foreign"))
     returned = ottla("consume", source, "-e", "--header", "copy", "-f", "%p %v\\n")
-    assert sorted(returned.stdout.splitlines()) == [b"0 committed", b"1 committed"]
+    assert sorted(returned.stdout.splitlines()) == [b"0 by key", b"0 committed", b"1 committed"]

@@ -34,15 +34,19 @@ class Placement:
             self._are_returning = await self._come_from_topic(chunk)
             if self._are_returning and count > 1:
                 say(f"note: the records return to their partitions of {self._topic}; see --no-keep-partitions")
+        others = records
         if self._are_returning:
-            return records
-        if not self._has_warned and _may_move(records, count):
+            # The input may go on with the records of another topic.
+            lines = dict(enumerate(chunk.lines, chunk.number + 1))
+            others = {n: record for n, record in records.items() if decode_origin(lines[n]).topic != self._topic}
+        if not self._has_warned and _may_move(others, count):
             self._has_warned = True
             say(
                 "warning: records change their partition, and can lose their order. If the topic has as many "
                 "partitions as their source, --keep-partitions prevents that (--no-keep-partitions omits this warning)"
             )
-        return {number: (key, value, headers, None, time) for number, (key, value, headers, _, time) in records.items()}
+        by_key = {n: (key, value, headers, None, time) for n, (key, value, headers, _, time) in others.items()}
+        return {**records, **by_key}
 
     async def _come_from_topic(self, chunk: Chunk) -> bool:
         """Return True if the topic has or had these offsets. A new topic with the same name has not."""
