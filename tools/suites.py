@@ -61,6 +61,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/chaos/test_streams.py": ("streams",),
     "tests/cli/*": ("cli", "operations", "formats"),
     "tests/cli/test_backup*.py": ("backup",),
+    "tests/cli/test_backup_restore_topic.py": ("registry", "sql"),
     "tests/cli/test_connect.py": ("connect",),
     "tests/cli/test_planted_secrets.py": SERVICES,
     "tests/cli/test_schemas.py": ("registry",),

@@ -16,7 +16,9 @@ from confluent_kafka.admin import AdminClient
 from harness import clusters, names, seeds
 from harness.command import Ottla
 from harness.processes import free_port, wait_until
+from harness.s3_server import ACCESS_KEY, BUCKET, SECRET_KEY, s3_server
 from harness.services import Service, serving
+from harness.sql_server import SqlClient
 from ottla import model
 from ottla.backup.errors import BackupError
 from ottla.backup.store import open_store
@@ -318,8 +320,8 @@ def test_an_emptied_topic_keeps_old_records_and_its_consumers_do_not_repeat_them
     admin.create_topic(topic, partitions=1, config={"retention.ms": str(DAY_MS)})
     with sync.Producer(ottla.bootstrap) as producer:
         for number in range(10):
-            # The newest record keeps the segment in the source.
-            producer.send(topic, b"%d" % number, timestamp_ms=time.time_ns() // 1_000_000 - (9 - number) * DAY_MS)
+            # The newest record comes first, so that the source has no segment that its retention could delete.
+            producer.send(topic, b"%d" % number, timestamp_ms=time.time_ns() // 1_000_000 - number * DAY_MS)
     admin.alter_group_offsets("stopped", {partition: 2})
     ottla("backup", "create", vault)
     admin.alter_group_offsets("stopped", {partition: 7})
@@ -337,6 +339,41 @@ def test_an_emptied_topic_keeps_old_records_and_its_consumers_do_not_repeat_them
     assert own_settings(admin, topic) == {"retention.ms": "-1"}
     assert f"`ottla topic alter {topic} -c retention.ms={DAY_MS}`" in printed
     delete(admin, topic)
+
+
+def test_a_query_is_recomputed_as_advised_after_a_restore_from_an_encrypted_bucket(
+    ottla: Ottla, admin: sync.Admin, tmp_path: Path
+) -> None:
+    def wait_for_total(total: int) -> None:
+        wait_until(lambda: sql.rows("SELECT * FROM totals;") == [["a", total]], seconds=SECONDS, what=f"{total}")
+
+    topic = names.unique("sales")
+    admin.create_topic(topic, partitions=1)
+    with sync.Producer(ottla.bootstrap) as producer:
+        for amount in (1, 2, 4):
+            # Together they fill more than one encrypted segment.
+            producer.send(topic, json.dumps({"n": amount, "note": seeds.noise(20_000).hex()}).encode(), key=b"a")
+    source = in_order(read(ottla.bootstrap, topic))
+    (tmp_path / "key").write_text("correct horse battery staple")
+    keys = {"access_key_id": ACCESS_KEY, "secret_access_key": SECRET_KEY, "region": "us-east-1"}
+    with s3_server() as bucket, serving("sql", ottla.bootstrap, tmp_path) as server:
+        place = [f"s3://{BUCKET}/vault", "--endpoint", bucket.url, "--key-file", str(tmp_path / "key")]
+        place += [f"--store-option={key}={value}" for key, value in keys.items()]
+        sql = SqlClient(server.url)
+        sql.run(
+            f"CREATE STREAM sales (k STRING KEY, n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON');"
+            "CREATE TABLE totals AS SELECT k, SUM(n) AS n FROM sales GROUP BY k;",
+            {"auto.offset.reset": "earliest"},
+        )
+        wait_for_total(7)
+        ottla("backup", "create", *place, "--topic", topic)
+        admin.delete_records({model.TopicPartition(topic, 0): -1})
+        warned = ottla("backup", "restore-topic", *place, topic, "--yes").stderr
+        assert in_order(read(ottla.bootstrap, topic)) == source
+        assert b"with PARTIAL if the topic was emptied" in warned
+        wait_for_total(14)
+        sql.run("RECOMPUTE PARTIAL TABLE totals;")
+        wait_for_total(7)
 
 
 def register(registry: Service, subject: str, text: str, **fields: Any) -> int:

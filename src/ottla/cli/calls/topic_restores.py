@@ -42,7 +42,7 @@ def _reader_warnings(restore: TopicsRestore) -> list[str]:
     return [
         f"warning: these running groups would consume the restored records of {topic} as new ones, one partition "
         f"after another: {shown_names(list(groups))}. A query would count them twice, and a sink would write them "
-        "again. Stop the consumers and connectors first, and RECOMPUTE the queries afterwards. Or restore to another "
-        "name with --as"
+        "again. Stop the consumers and connectors first, and RECOMPUTE the queries afterwards, with PARTIAL if the "
+        "topic was emptied. Or restore to another name with --as"
         for topic, groups in restore.readers.items()
     ]

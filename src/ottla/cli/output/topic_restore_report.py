@@ -56,6 +56,7 @@ def _next_steps(report: "TopicsReport") -> list[str]:
     if report.group_offsets:
         steps.append(
             "The results of queries, applications and sinks are not rolled back. One that is not moved, or that had "
-            "got further than its new offsets, processes records again: RECOMPUTE it, or run `ottla streams reset`."
+            "got further than its new offsets, processes records again: RECOMPUTE it (with PARTIAL if the topic was "
+            "emptied), or run `ottla streams reset`."
         )
     return steps
