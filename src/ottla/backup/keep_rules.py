@@ -7,8 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.backup.layout import Point
+from ottla.backup.layout import REPARTITION_SUFFIX, Point, TopicState
 from ottla.backup.offline import offline_partitions
+from ottla.model.internal_topics import INTERNAL_TOPICS
 
 PERIODS: Final = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m"}
 """A format for each, which gives the same text for all times of one period."""
@@ -41,14 +42,34 @@ def kept_by_rules(moments: Sequence[int], rules: KeepRules, now_ms: int) -> set[
 
 
 def last_with_topic(points: Iterable[Point]) -> set[int]:
-    """Return the moments after which a topic is gone. No other point has its last records."""
-    return {point.moment_ms for point, successor in pairwise(points) if not _topics(point) <= _topics(successor)}
+    """Return the moments after which a topic is gone, or was emptied. No other point has its last records.
+
+    Only the last emptying of each topic counts, because a short retention empties a topic between any two points.
+    """
+    gone = set()
+    emptied = {}
+    for point, successor in pairwise(points):
+        later = {(topic.name, topic.topic_id): topic for topic in successor.topics}
+        for topic in point.topics:
+            identity = (topic.name, topic.topic_id)
+            if identity not in later:
+                gone.add(point.moment_ms)
+            elif was_emptied(topic, later[identity]):
+                emptied[identity] = point.moment_ms
+    return {*gone, *emptied.values()}
+
+
+def was_emptied(earlier: TopicState, later: TopicState) -> bool:
+    """Return True if a topic has lost all its records, and that is not its routine. It may have new ones."""
+    if earlier.name in INTERNAL_TOPICS or earlier.name.endswith(REPARTITION_SUFFIX):
+        return False
+    pairs = zip(earlier.partitions, later.partitions, strict=False)
+    lost = [
+        after.start_offset >= before.cut_offset for before, after in pairs if before.cut_offset > before.start_offset
+    ]
+    return bool(lost) and all(lost)
 
 
 def last_with_partition(newest: Point) -> set[int]:
     """Return the moments after which partitions went offline that still are. No later point has whole transactions."""
     return set(offline_partitions(newest.topics).values())
-
-
-def _topics(point: Point) -> set[tuple[str, str]]:
-    return {(topic.name, topic.topic_id) for topic in point.topics}

@@ -54,7 +54,7 @@ class PrunePlan(Struct, frozen=True, kw_only=True):
     """The entries of the remaining points."""
     removed_moments: Sequence[int]
     last_before_loss: int = 0
-    """How many points stay only because a topic or a partition is missing in the next one."""
+    """How many points stay only because the next one lacks a topic, all its records, or a partition."""
 
     @property
     def earlier(self) -> list[EntrySummary]:

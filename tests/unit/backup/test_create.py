@@ -90,6 +90,12 @@ async def is_removed(cluster: Tiered, offset: int) -> bool:
     return first.base_offset > offset or not first.record_count
 
 
+async def has_leader(cluster: Tiered, topic: str, node_id: int) -> bool:
+    request = MetadataRequest(topics=[MetadataRequestTopic(name=topic)])
+    answers = [await cluster.request(ApiKey.METADATA, request, 12, asked) for asked in cluster.nodes]
+    return all([found.leader_id for found in answer.topics[0].partitions] == [node_id] for answer in answers)
+
+
 def use_quick_keys(monkeypatch: pytest.MonkeyPatch) -> None:
     pytest.importorskip("cryptography")
     monkeypatch.setattr("ottla.backup.encryption.SCRYPT_COST", 1)
@@ -198,11 +204,6 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
 ) -> None:
     """Also encrypted, selected, pruned, and on a store that ignores conditions."""
 
-    async def has_leader(node_id: int) -> bool:
-        request = MetadataRequest(topics=[MetadataRequestTopic(name="lonely")])
-        answers = [await cluster.request(ApiKey.METADATA, request, 12, asked) for asked in cluster.nodes]
-        return all([found.leader_id for found in answer.topics[0].partitions] == [node_id] for answer in answers)
-
     async def write(value: bytes) -> None:
         await producer.begin_transaction()
         for name in (TOPIC, "lonely", "debug"):
@@ -216,6 +217,7 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
     use_quick_keys(monkeypatch)
     monkeypatch.setattr(DirectoryBucket, "create_async", DirectoryBucket.put_async)
     monkeypatch.setattr(offline, "LEADER_SECONDS", 0)
+    monkeypatch.setattr(transactions, "STUCK_SECONDS", 0)
     monkeypatch.setattr(transactions, "REPLICATION_SECONDS", 0.1)
     async with backed_up(tmp_path, count=3, replicas=3) as (cluster, backup):
         backup.key = b"key"
@@ -224,13 +226,13 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
         async with producer:
             await write(b"first")
             await producer.commit_transaction()
-            await eventually(lambda: has_leader(3))
+            await eventually(lambda: has_leader(cluster, "lonely", 3))
             first = await backup.create(selection=TopicSelection(exclude=("deb*",)))
             await write(b"second")
             await producer.flush()
             await cluster.admin.create_topics([NewTopic("unseen", assignment={0: [3]})])
             await cluster.stop(3)
-            await eventually(lambda: has_leader(-1))
+            await eventually(lambda: has_leader(cluster, "lonely", -1))
             # It stays decided until the partitions are back.
             await producer.commit_transaction()
             await backup.create(is_full=True)
@@ -248,7 +250,7 @@ async def test_offline_partitions_keep_their_copies_and_catch_up(
         assert "(--exclude-topic 'deb*') leaves out 1 topic: debug." in told
 
         await cluster.start(3)
-        await eventually(lambda: has_leader(3))
+        await eventually(lambda: has_leader(cluster, "lonely", 3))
         monkeypatch.setattr(offline, "LEADER_SECONDS", 60)
         third = await backup.create()
         assert await backup.values(third, "lonely") == [b"first", b"second"]
@@ -278,6 +280,46 @@ async def test_a_log_that_its_leader_cannot_open_is_offline(tmp_path: Path, monk
         assert "broker 1 cannot open the logs of damaged-0" in [row.finding for row in check_disks(1, directories)]
 
 
+async def test_a_transaction_that_is_stuck_in_an_excluded_topic_prevents_no_point(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(transactions, "STUCK_SECONDS", 0)
+    monkeypatch.setattr(transactions, "REPLICATION_SECONDS", 0.1)
+    async with backed_up(tmp_path, count=3, replicas=3) as (cluster, backup):
+        await cluster.admin.create_topics([NewTopic("debug", assignment={0: [3]})])
+        async with Producer(cluster.bootstrap, transactional_id="id") as producer:
+            await producer.begin_transaction()
+            for name in (TOPIC, "debug"):
+                await producer.send(name, b"committed")
+            await cluster.stop(3)
+            (cluster.directory / "3/debug-0/partition.metadata").write_text("garbage")
+            await cluster.start(3)
+            await eventually(lambda: has_leader(cluster, "debug", 3))
+            await producer.commit_transaction()
+        point = await backup.create(selection=TopicSelection(exclude=("debug",)))
+        assert state_of(point, TOPIC).cut_offset == 2, "the marker is below the cut"
+
+
+@pytest.mark.parametrize("later_records", [0, 1])
+async def test_thinning_keeps_the_records_of_a_topic_that_was_emptied(tmp_path: Path, later_records: int) -> None:
+    async def create(hours: int) -> Point:
+        backup.clock_ahead_ms = FIRST_MS + hours * 3_600_000 - time.time_ns() // 1_000_000
+        point = await backup.create()
+        with backup.store() as store:
+            await prune(store, await plan_prune(store, KeepRules(periods={"monthly": 2}), 0))
+        return point
+
+    async with backed_up(tmp_path) as (cluster, backup):
+        await create(-40 * 24)
+        await cluster.fill(0, 2)
+        before = await create(0)
+        await cluster.fill(2, 3 + later_records)
+        await cluster.admin.delete_records({PARTITION: 3})
+        await create(1)
+        await create(2)
+        assert await backup.values(before, TOPIC) == [value_of(0), value_of(1)]
+
+
 async def test_the_moment_of_a_thinned_point_is_restored_with_records_that_no_remaining_point_has(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -288,8 +330,9 @@ async def test_the_moment_of_a_thinned_point_is_restored_with_records_that_no_re
         for number, day in enumerate((0, 1, 1, 1)):
             now_ms = FIRST_MS + day * DAY_MS + number * 600_000
             await cluster.produce(build_batch([(now_ms - 1000, None, value_of(number))]))
-            if number == 3:
-                await cluster.admin.delete_records({PARTITION: 3})
+            # Some records of the previous point are left: the last point before a topic was emptied would stay.
+            if number > 1:
+                await cluster.admin.delete_records({PARTITION: number - 1})
             backup.clock_ahead_ms = now_ms - time.time_ns() // 1_000_000
             moments.append((await backup.create(selection=TopicSelection(include=(TOPIC,)))).moment_ms)
     with backup.store() as store:
@@ -378,6 +421,15 @@ async def test_records_that_were_deleted_before_their_copy_are_named(
 async def test_a_following_backup_samples_the_offsets_between_its_points(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    sample_until = samples.Sampler.sample_until
+
+    async def sample_twice_at_least(sampler: samples.Sampler, deadline: float) -> None:
+        """On a busy machine, the first point may have taken the whole interval."""
+        await sample_until(sampler, deadline)
+        while len(sampler.samples) < 2:
+            await sample_until(sampler, asyncio.get_running_loop().time() + 1.0)
+
+    monkeypatch.setattr(samples.Sampler, "sample_until", sample_twice_at_least)
     monkeypatch.setattr(samples, "PAUSE_SECONDS_MIN", 0.001)
     monkeypatch.setattr(samples, "PAUSE_PER_SAMPLE_TIME", 0)
     monkeypatch.setattr(samples, "CHANGES_MAX", 4)

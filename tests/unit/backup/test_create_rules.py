@@ -154,7 +154,7 @@ class Coordinator:
             return self
 
         cluster: Any = SimpleNamespace(brokers=[1], peer=peer)
-        await transactions.wait_for_markers(cluster, {}, set())
+        await transactions.wait_for_markers(cluster, {})
 
 
 @pytest.mark.parametrize("later", [("CompleteCommit", 1), ("Ongoing", 2), ("PrepareCommit", 2)], ids=str)

@@ -17,8 +17,8 @@ from ottla.sql.execution.engine import QUERY_PREFIX
 from ottla.sql.other_servers import SERVERS_GROUP
 
 
-def topic(name: str, topic_id: str = "first", records: int = 1, **fields: Any) -> TopicState:
-    partition = PartitionState(log_id=0, start_offset=5, cut_offset=5 + records, end_offset=5 + records)
+def topic(name: str, topic_id: str = "first", records: int = 1, start: int = 5, **fields: Any) -> TopicState:
+    partition = PartitionState(log_id=0, start_offset=start, cut_offset=start + records, end_offset=start + records)
     fields = {"configs": {}, "inherited_configs": {}, **fields}
     return TopicState(name=name, topic_id=topic_id, replication_factor=3, partitions=(partition,), **fields)
 
@@ -49,6 +49,16 @@ def test_topics_without_a_common_moment_and_unknown_ones_are_refused() -> None:
 def test_a_topic_that_has_replaced_another_names_the_moment_of_that_one() -> None:
     (notice,) = TopicHistories(POINTS, ["replaced"]).predecessor_notices("replaced", "second")
     assert "--at 1970-01-01T00:00:01.000Z" in notice
+
+
+@pytest.mark.parametrize(("start", "records", "is_named"), [(7, 1, True), (6, 2, False), (7, 0, False)])
+def test_a_topic_with_new_records_names_the_moment_before_it_was_emptied(
+    start: int, records: int, *, is_named: bool
+) -> None:
+    states = [topic("busy", records=2), *[topic("busy", start=start, records=records)] * 2]
+    points = [Point(moment_ms=1000 * number, topics=(state,)) for number, state in enumerate(states, 1)]
+    notices = TopicHistories(points, ["busy"]).predecessor_notices("busy", "first")
+    assert ["--at 1970-01-01T00:00:01.000Z" in notice for notice in notices] == [True] * is_named
 
 
 @pytest.mark.parametrize(

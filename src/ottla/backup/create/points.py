@@ -195,7 +195,7 @@ class PointMaker:
 
     async def _wait_for_markers(self, topics: Topics) -> None:
         try:
-            await wait_for_markers(self._source.cluster, topics, self._source.offline)
+            await wait_for_markers(self._source.cluster, topics)
         except KafkaError as error:
             if error.code is not ErrorCode.UNSUPPORTED_VERSION:
                 raise

@@ -9,7 +9,8 @@ from typing import NamedTuple
 
 from ottla.backup.cut import moment_text
 from ottla.backup.errors import BackupError
-from ottla.backup.layout import Point
+from ottla.backup.keep_rules import was_emptied
+from ottla.backup.layout import Point, TopicState
 from ottla.operations.findings import shown_names
 
 
@@ -27,14 +28,17 @@ class TopicHistories:
     def __init__(self, points: Sequence[Point], names: Sequence[str]) -> None:
         self._histories: dict[str, list[Appearance]] = {name: [] for name in names}
         self._newest_ms = 0
+        self._emptied_after_ms: dict[str, int] = {}
+        """For some topics: the last moment with records that the next point lacks."""
         known: set[str] = set()
+        previous: dict[str, TopicState] = {}
         for point in points:
             self._newest_ms = point.moment_ms
             for topic in point.topics:
                 known.add(topic.name)
                 if topic.name in self._histories:
-                    has_records = any(state.cut_offset > state.start_offset for state in topic.partitions)
-                    self._histories[topic.name].append(Appearance(point.moment_ms, topic.topic_id, has_records))
+                    self._add(point.moment_ms, topic, previous.get(topic.name))
+                    previous[topic.name] = topic
         if missing := [name for name in names if name not in known]:
             others = sorted(name for name in known if not name.startswith("_"))
             fix = f"the backup has {shown_names(others) or 'no topics'}."
@@ -54,14 +58,28 @@ class TopicHistories:
         return moment_ms, [f"{first_lost} is missing or empty in the restore points after {moment_text(moment_ms)}"]
 
     def predecessor_notices(self, name: str, topic_id: str) -> list[str]:
-        """Return a notice if the topic has replaced another one with its name, as auto-creation does."""
+        """Return notices if producers have written on after the topic was emptied, or deleted and auto-created."""
         history = self._histories[name]
+        notices = []
+        emptied_ms = self._emptied_after_ms.get(name)
+        if emptied_ms is not None and emptied_ms < self._newest(name).moment_ms:
+            at = moment_text(emptied_ms)
+            notices.append(f"{name} was emptied, and has got new records since; --at {at} has the earlier ones")
         created_ms = min(found.moment_ms for found in history if found.topic_id == topic_id)
         earlier = [found for found in history if found.moment_ms < created_ms and found.has_records]
-        if not earlier:
-            return []
-        at = moment_text(earlier[-1].moment_ms)
-        return [f"{name} was deleted and created again, and this is the later topic; --at {at} has the earlier one"]
+        if earlier:
+            at = moment_text(earlier[-1].moment_ms)
+            notices.append(
+                f"{name} was deleted and created again, and this is the later topic; --at {at} has the earlier one"
+            )
+        return notices
+
+    def _add(self, moment_ms: int, topic: TopicState, previous: TopicState | None) -> None:
+        history = self._histories[topic.name]
+        if previous is not None and previous.topic_id == topic.topic_id and was_emptied(previous, topic):
+            self._emptied_after_ms[topic.name] = history[-1].moment_ms
+        has_records = any(state.cut_offset > state.start_offset for state in topic.partitions)
+        history.append(Appearance(moment_ms, topic.topic_id, has_records))
 
     def _newest(self, name: str) -> Appearance:
         history = self._histories[name]

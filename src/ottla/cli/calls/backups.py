@@ -203,7 +203,7 @@ def prune_preview(plan: PrunePlan) -> str:
     removed = plan.removed_moments
     kept = f"keep {count_text(len(plan.kept), 'restore point')}"
     if plan.last_before_loss:
-        kept += f" ({plan.last_before_loss} as the last before a topic was gone or a partition offline)"
+        kept += f" ({plan.last_before_loss} as the last before a topic was deleted or emptied, or went offline)"
     if not removed:
         return f"{kept}, remove none"
     return f"{kept}, remove {len(removed)} from {moment(removed[0])} to {moment(removed[-1])}"
