@@ -7,8 +7,10 @@ from typing import Any
 import pytest
 
 from harness.jdbc_databases import DEBEZIUM_SINK, Db
-from ottla.connect.api import DataType, Header, SinkRecord, struct_of
+from ottla.client import ProducerRecord
+from ottla.connect.api import DataType, Header, SinkRecord, TopicPartition, struct_of
 from ottla.connect.connectors.changes.errors import TableError
+from ottla.connect.testing import MemoryTopics, SinkTester
 
 COPY = {
     "insert.mode": "upsert",
@@ -74,6 +76,30 @@ def test_a_difference_is_in_the_status_after_a_restart_and_until_a_snapshot(targ
         assert "a row that the source has deleted was not found" in str(sink.waiting)
         sink.put(events.snapshot(("a", 1)))
         assert sink.waiting is None
+
+
+def test_events_at_the_offsets_of_lost_ones_are_not_taken_for_repeats(sqlite: Db) -> None:
+    topics = MemoryTopics()
+    for _ in range(4):
+        topics.append(ProducerRecord("t", b""))
+    config = {"connector.class": DEBEZIUM_SINK, "connection.url": sqlite.url, "topics": "t", **COPY}
+    with SinkTester(config, topics=topics) as sink:
+        events = Events()
+        sink.put(events.snapshot(("a", 1), ("b", 2), ("c", 3)))
+        sink.offsets.clear()
+        sink.restart()
+        sink.put(Events().snapshot(("a", 1)))
+        assert (len(sqlite.rows()), sink.waiting) == (3, None)
+
+        topics._ends["t"][0] = 3  # As after the start from an older copy of the disks.
+        sink.offsets = {TopicPartition("t", 0): 2}
+        sink.restart()
+        events = Events()
+        events.snapshot(("a", 1))
+        sink.put([events.event("c", "d", 4)])
+        assert "its topic has lost events that it has applied" in str(sink.waiting)
+        sink.put(events.snapshot(("a", 1), ("d", 4)))
+        assert (sorted(sqlite.rows()), sink.waiting) == ([("a", 1), ("d", 4)], None)
 
 
 @pytest.mark.parametrize("other", [{"topic": "u"}, {"table": "u"}])

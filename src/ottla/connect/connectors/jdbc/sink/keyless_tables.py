@@ -148,6 +148,8 @@ class KeylessTables:
         topic_id = self._topic_id(start.topic)
         end = records[-1].offset + 1
         stored = self._own_position(database, name, table, start)
+        if stored is not None and records[0].offset < stored.offset and self._is_beyond_log(stored, records[0]):
+            stored = stored._replace(topic_id="", problem="its topic has lost events that it has applied")
         if stored is not None and stored.topic_id == topic_id:
             records = [record for record in records if record.offset >= stored.offset]
         if not records:
@@ -178,6 +180,13 @@ class KeylessTables:
             if error.is_busy or (table := session.destinations.find(name)) is None or not drop_index(database, table):
                 raise
             self._apply(database, name, added, removed, position, may_index=False)
+
+    def _is_beyond_log(self, stored: _Position, record: SinkRecord) -> bool:
+        """Return True if a record's partition ends before a position, so that its offsets are being used again."""
+        extent = self._context.input.extent(stored.topic)
+        if extent is None or extent.topic_id != stored.topic_id:
+            return False
+        return extent.ends.get(record.topic_partition.partition, 0) < stored.offset
 
     def _own_position(self, database: Database, name: str, table: Table | None, start: _Position) -> _Position | None:
         """Return the stored position, unless it is another source table's. Raises ``TableError`` if that has rows."""
