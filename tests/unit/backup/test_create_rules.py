@@ -1,5 +1,6 @@
 """The decisions of `create` that need no broker."""
 
+import asyncio
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -10,7 +11,7 @@ from msgspec.structs import replace
 from ottla.backup.create import transactions
 from ottla.backup.create.batches import Batches, Comparison, compare, take_batches
 from ottla.backup.create.copies import SMALL_SLICES_MAX, Copies
-from ottla.backup.create.source import Leader, SourceTopic, TryAgain, merge_metadata, require_unchanged
+from ottla.backup.create.source import Leader, SourceTopic, TryAgain, all_of, merge_metadata, require_unchanged
 from ottla.backup.layout import LastBatch, LogCopy
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import CorruptRecord, read_header
@@ -168,3 +169,28 @@ async def test_markers_that_do_not_arrive_end_the_attempt(monkeypatch: pytest.Mo
     monkeypatch.setattr(transactions, "MARKER_SECONDS", 0.01)
     with pytest.raises(TryAgain, match="'id' is decided, but lacks markers"):
         await Coordinator(("PrepareAbort", 1)).wait()
+
+
+async def test_a_failed_request_ends_the_others_and_leaves_the_deadline_of_the_samples_intact() -> None:
+    """A leader moves between two restore points of --follow, which goes on sampling until the next one is due."""
+    ended = []
+
+    async def moved() -> None:
+        raise TryAgain("another leader")
+
+    async def unanswered() -> None:
+        try:
+            await asyncio.Event().wait()
+        finally:
+            ended.append(True)
+
+    async def sample_until_due() -> None:
+        async with asyncio.timeout(None) as deadline:
+            with pytest.raises(TryAgain, match="another leader"):
+                await all_of([unanswered(), moved()])
+            assert ended
+            deadline.reschedule(0)
+            await asyncio.Event().wait()
+
+    (outcome,) = await asyncio.gather(sample_until_due(), return_exceptions=True)
+    assert isinstance(outcome, TimeoutError)

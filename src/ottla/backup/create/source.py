@@ -197,9 +197,12 @@ def is_denied(error: KafkaError) -> bool:
 
 async def all_of(calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run the calls concurrently. The first error cancels the others, and is raised as it is."""
+    # No TaskGroup: after an error, that of Python 3.11 leaves the caller marked as cancelled. A surrounding
+    # ``asyncio.timeout`` then ends with CancelledError instead of TimeoutError.
+    tasks = [asyncio.ensure_future(call) for call in calls]
     try:
-        async with asyncio.TaskGroup() as group:
-            tasks = [group.create_task(call) for call in calls]
-    except ExceptionGroup as errors:
-        raise errors.exceptions[0] from None
-    return [task.result() for task in tasks]
+        return await asyncio.gather(*tasks)
+    finally:
+        for task in tasks:
+            task.cancel()
+        await asyncio.gather(*tasks, return_exceptions=True)
