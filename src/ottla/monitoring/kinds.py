@@ -145,7 +145,7 @@ BACKUPS: Final = JobKind(
         "read the output of `ottla backup create {name} --follow`, and start it again or raise its --rate-limit. "
         "`ottla backup forget {name}` retires the backup."
     ),
-    after_drops="no restore point has them. Back up more often or with --follow, or raise the topic's retention.",
+    after_drops="no restore point has them. Back up more often (--follow, --interval), or raise the topic's retention.",
 )
 
 KINDS: Final = (

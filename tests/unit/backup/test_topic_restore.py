@@ -3,10 +3,12 @@
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from ottla.backup.errors import BackupError
-from ottla.backup.layout import PartitionState, Point, TopicState
+from ottla.backup.layout import PartitionState, Point, Sample, TopicOffsets, TopicState
 from ottla.backup.topic_restore.groups import ClusterGroups, new_offset
+from ottla.backup.topic_restore.lost_records import lost_offsets
 from ottla.backup.topic_restore.moments import TopicHistories
 from ottla.backup.topic_restore.schema_ids import SchemaUsage
 from ottla.backup.topic_restore.settings import source_settings
@@ -37,6 +39,34 @@ def test_the_default_moment_is_the_last_with_records(names: list[str], moment_ms
     chosen_ms, notices = TopicHistories(POINTS, names).newest_common_moment()
     assert chosen_ms == moment_ms
     assert bool(notices) == (moment_ms < 3000)
+
+
+TRIMMED = PartitionState(log_id=1, start_offset=9, cut_offset=9, end_offset=9)
+
+
+def sample(topic_id: str, *ends: int) -> Sample:
+    listed = TopicOffsets(topic_id=topic_id, start_offsets=(0,) * len(ends), end_offsets=ends)
+    return Sample(start_ms=1500, end_ms=1500, changes={"orders": listed})
+
+
+@pytest.mark.parametrize(
+    ("later", "samples", "lost"),
+    [
+        ((), (sample("first", 8), sample("first", 10, 3), sample("first", -1, 3)), 7),
+        ((topic("orders", "second"),), (sample("first", 8), sample("second", 100)), 2),
+        ((), (sample("first", 6),), 0),
+        ((), (), 0),
+        ((topic("orders", records=50),), (sample("first", 40),), 0),
+        ((replace(topic("orders"), partitions=(TRIMMED,)),), (), 3),
+    ],
+    ids=["extended and deleted", "replaced", "idle and deleted", "without samples", "growing", "trimmed"],
+)
+def test_records_that_were_deleted_after_the_last_restore_point_are_counted(
+    later: tuple[TopicState, ...], samples: tuple[Sample, ...], lost: int
+) -> None:
+    points = [Point(moment_ms=1000, topics=(topic("orders"),)), Point(moment_ms=2000, topics=later, samples=samples)]
+    assert lost_offsets(points, 1000, topic("orders")) == lost
+    assert lost_offsets(points, 2000, topic("orders")) == 0
 
 
 def test_topics_without_a_common_moment_and_unknown_ones_are_refused() -> None:

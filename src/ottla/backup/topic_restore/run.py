@@ -17,6 +17,7 @@ from ottla.backup.store import BackupStore
 from ottla.backup.topic_restore.clients import Clients
 from ottla.backup.topic_restore.destination import Destination
 from ottla.backup.topic_restore.groups import ClusterGroups, move_groups, read_groups, stored_positions
+from ottla.backup.topic_restore.lost_records import lost_offsets
 from ottla.backup.topic_restore.moments import TopicHistories
 from ottla.backup.topic_restore.schemas import Registry, TopicSchemas, stored_registry
 from ottla.backup.topic_restore.source import Source, cut_source
@@ -102,6 +103,8 @@ async def prepare_restore(
         topics.append(topic)
         if request.at_ms is None:
             notices += histories.predecessor_notices(name, topic.topic.topic_id)
+            if lost := lost_offsets(journal.points, moment_ms, topic.topic):
+                notices.append(f"{name} lacks {lost:,} or more later offsets that were deleted before they were copied")
     groups = await read_groups(clients.admin, list(request.names.values()))
     rows: list[SeekRow] = []
     for topic in topics:
