@@ -8,12 +8,13 @@ from typing import Any
 import pytest
 from msgspec.structs import replace
 
-from ottla.backup.create import transactions
+from ottla.backup.create import settings, transactions
 from ottla.backup.create.batches import Batches, Comparison, compare, take_batches
 from ottla.backup.create.copies import SMALL_SLICES_MAX, Copies
 from ottla.backup.create.source import Leader, SourceTopic, TryAgain, all_of, merge_metadata, require_unchanged
 from ottla.backup.layout import LastBatch, LogCopy
 from ottla.model import TopicPartition, Uuid
+from ottla.model.decommissioned import decommission_key
 from ottla.records.batch import CorruptRecord, read_header
 from ottla.records.builder import BatchBuilder
 from ottla.records.legacy import to_record_batches
@@ -194,3 +195,17 @@ async def test_a_failed_request_ends_the_others_and_leaves_the_deadline_of_the_s
 
     (outcome,) = await asyncio.gather(sample_until_due(), return_exceptions=True)
     assert isinstance(outcome, TimeoutError)
+
+
+async def test_the_mark_of_a_decommissioned_node_is_no_omission() -> None:
+    hidden = [
+        SimpleNamespace(name=name, value=None, source_name="brokers") for name in (decommission_key(2), "a.password")
+    ]
+
+    async def describe_configs(resources: list[Any]) -> dict[Any, Any]:
+        return dict.fromkeys(resources, hidden)
+
+    admin: Any = SimpleNamespace(describe_configs=describe_configs)
+    omissions: list[str] = []
+    assert await settings._defaults(admin, omissions) == {}
+    assert omissions == ["The brokers do not reveal these dynamic settings: a.password."]

@@ -11,6 +11,7 @@ from ottla.client import Admin, ConfigResource, ConfigValue
 from ottla.client._internal import Cluster, is_retriable
 from ottla.config.definitions import broker_key, topic_key
 from ottla.config.key import ConfigKey, is_default_value
+from ottla.model.decommissioned import KEY_PREFIX
 from ottla.operations.findings import shown_names
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -210,7 +211,8 @@ async def _defaults(admin: Admin, omissions: list[str]) -> dict[str, str]:
     values = (await admin.describe_configs([resource]))[resource]
     if isinstance(values, KafkaError):
         raise values
-    dynamic = [value for value in values if value.source_name == "brokers"]
+    # The marks of decommissioned nodes have no value, and mean nothing to a restored cluster.
+    dynamic = [value for value in values if value.source_name == "brokers" and not value.name.startswith(KEY_PREFIX)]
     if hidden := [value.name for value in dynamic if value.value is None]:
         omissions.append(f"The brokers do not reveal these dynamic settings: {some_names(hidden)}.")
     return {value.name: value.value for value in dynamic if value.value is not None}
