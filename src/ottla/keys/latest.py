@@ -57,7 +57,7 @@ class _Search(Struct, kw_only=True):
 
 
 class LatestRecords:
-    """The searches in one partition. Valid for one leader epoch, in which the log is never truncated."""
+    """The searches in one partition. Valid while the broker leads it, so that the log is never truncated."""
 
     def __init__(self) -> None:
         self._suspended: dict[bytes, dict[bytes, _Search]] = {}

@@ -34,7 +34,7 @@ POSTPONED_PRODUCERS_MAX: Final = 1000
 
 
 class ConditionalAppends:
-    """The state of one partition in one leader epoch."""
+    """The state of one partition while this broker leads it."""
 
     def __init__(self, partition_count: Callable[[], int]) -> None:
         self._partition_count = partition_count

@@ -576,7 +576,10 @@ class Partition:
 
     def _lead(self, state: PartitionState, now_ms: int) -> None:
         end = self.log.log_end_offset
-        self._appends.begin_epoch()
+        # A leader that stays, as at the end of a reassignment, has seen every append. Forgetting its pending
+        # verifications would abort their transactions.
+        if self._ledger is None:
+            self._appends.begin_epoch()
         try:
             self.log.epochs.assign(state.leader_epoch, end)
         except OSError as error:

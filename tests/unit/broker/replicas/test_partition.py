@@ -1,6 +1,9 @@
 """A partition's promises: what is acknowledged when, what consumers see, what a broken disk does."""
 
 import asyncio
+from collections.abc import Callable
+from contextlib import nullcontext
+from typing import Any
 
 import pytest
 from msgspec.structs import replace
@@ -534,3 +537,21 @@ def test_what_was_decided_before_a_kill_is_stable_after_it(make_bench, one_led, 
         again.close()
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("has_followed", [False, True])
+async def test_a_verification_lasts_until_the_leader_changes(
+    make_bench: Callable[..., Any], one_led: Callable[..., Any], make_batch: Callable[..., Any], *, has_followed: bool
+) -> None:
+    """The end of a reassignment raises the leader epoch, also while the leader waits for the coordinator."""
+    bench = make_bench()
+    bench.publish(orders=[one_led(isr=(1, 2))])
+    partition = bench.partitions.get("orders", 0)
+    guard = partition.start_verification(Asker(7, 0, 0), 0, adds_partition=False)
+    if has_followed:
+        partition.apply_image(replace(one_led(epoch=1, isr=(1, 2), partition_epoch=1), leader=2), 0)
+    partition.apply_image(one_led(epoch=2, partition_epoch=2), 0)
+    batch = make_batch(b"a", producer=(7, 0, 0), transactional=True)
+    with pytest.raises(KafkaError, match="not part of an ongoing transaction") if has_followed else nullcontext():
+        partition.append(batch, origin=CLIENT, required_acks=-1, now_ms=1_700_000_000_000, guard=guard)
+    assert partition.log.log_end_offset == (0 if has_followed else 1)
