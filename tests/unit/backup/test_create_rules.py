@@ -197,7 +197,7 @@ async def test_a_failed_request_ends_the_others_and_leaves_the_deadline_of_the_s
     assert isinstance(outcome, TimeoutError)
 
 
-async def test_the_mark_of_a_decommissioned_node_is_no_omission() -> None:
+async def test_a_decommissioned_node_is_no_omission() -> None:
     hidden = [
         SimpleNamespace(name=name, value=None, source_name="brokers") for name in (decommission_key(2), "a.password")
     ]

@@ -211,7 +211,7 @@ async def _defaults(admin: Admin, omissions: list[str]) -> dict[str, str]:
     values = (await admin.describe_configs([resource]))[resource]
     if isinstance(values, KafkaError):
         raise values
-    # The marks of decommissioned nodes have no value, and mean nothing to a restored cluster.
+    # The settings that name decommissioned nodes have no value, and mean nothing to a restored cluster.
     dynamic = [value for value in values if value.source_name == "brokers" and not value.name.startswith(KEY_PREFIX)]
     if hidden := [value.name for value in dynamic if value.value is None]:
         omissions.append(f"The brokers do not reveal these dynamic settings: {some_names(hidden)}.")

@@ -14,6 +14,7 @@ from ottla.backup.topic_selection import ALL_TOPICS, is_selected
 from ottla.client._internal import Cluster
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import BACKUPS, REMOTE_LOG_METADATA
+from ottla.runtime.supervisor import Supervisor
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListOffsetsRequest, ListOffsetsTopic
@@ -199,10 +200,8 @@ async def all_of(calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run the calls concurrently. The first error cancels the others, and is raised as it is."""
     # No TaskGroup: after an error, that of Python 3.11 leaves the caller marked as cancelled. A surrounding
     # ``asyncio.timeout`` then ends with CancelledError instead of TimeoutError.
-    tasks = [asyncio.ensure_future(call) for call in calls]
+    supervisor = Supervisor(log_failure=False)
     try:
-        return await asyncio.gather(*tasks)
+        return await asyncio.gather(*(supervisor.spawn(call, "backup request") for call in calls))
     finally:
-        for task in tasks:
-            task.cancel()
-        await asyncio.gather(*tasks, return_exceptions=True)
+        await supervisor.stop()
