@@ -15,7 +15,7 @@ from ottla.balancing.cluster import Broker, Placement
 from ottla.balancing.config import BalancerConfig
 from ottla.balancing.draft import Draft
 from ottla.balancing.moves import Moves, Planned
-from ottla.balancing.planner import LOOSE_COUNTS, PARTITIONS_PER_STEP, Planner
+from ottla.balancing.planner import BYTES, LOOSE_COUNTS, PARTITIONS_PER_STEP, Planner
 from ottla.balancing.survey import Survey
 from ottla.metadata.image import NO_LEADER, ClusterImage
 from ottla.model import TopicPartition
@@ -94,6 +94,8 @@ class Balancer:
             queue[key] = Planned(before=placed.replicas, after=replicas, reason=reasons[key], size=placed.size)
             yield
         self.moves.queue = queue
+        if waiting_for is None and self.moves.ended_ms and _is_far_from_even(draft):
+            waiting_for = f"{count_text(len(self.moves.ended_ms), 'partition')} that moved too recently to move again"
         self._waiting_for = waiting_for
         # A broker whose report is still to come may have room.
         self._problems = [] if "no report" in states.values() else _problems_of(planner)
@@ -196,6 +198,13 @@ def _reason_to_wait(states: Mapping[int, BrokerState], draft: Draft, snapshot: _
     if snapshot.unmeasured > len(snapshot.partitions) // 10:
         return f"the sizes of {count_text(snapshot.unmeasured, 'partition')}"
     return None
+
+
+def _is_far_from_even(draft: Draft) -> bool:
+    """Return True if a broker with room has less than half the bytes of another, in proportion to their disks."""
+    levels = {broker: draft.size.totals[broker] / weight for broker, weight in draft.weights.items()}
+    highest = max(levels.values(), default=0)
+    return any(draft.brokers[broker].room > 0 and 2 * level + BYTES.floor < highest for broker, level in levels.items())
 
 
 def _loads_of(draft: Draft, states: Mapping[int, BrokerState]) -> list[BrokerLoad]:

@@ -156,6 +156,21 @@ def test_a_filling_disk_is_relieved_and_not_filled_again() -> None:
     assert [move.source for move in simulation.started()] == [1] * 4
 
 
+def test_a_relieved_disk_with_room_again_waits_and_is_then_filled() -> None:
+    simulation = Simulation()
+    simulation.other_files[1] = 92 * GB
+    simulation.run(4 * MINUTE)
+    assert 1 not in simulation.stored()
+    simulation.other_files[1] = 0
+    simulation.run(MINUTE)
+    status = simulation.balancer.status()
+    assert status.state == "waiting"
+    assert "moved too recently" in str(status.waiting_for)
+    simulation.run(20 * MINUTE)
+    assert simulation.balancer.status().state == "balanced"
+    assert simulation.stored() == dict.fromkeys((1, 2, 3), 8 * GB)
+
+
 def test_small_logs_are_balanced_on_disks_that_other_files_have_nearly_filled() -> None:
     simulation = Simulation()
     simulation.sizes = [GB // 100] * 12
