@@ -89,14 +89,12 @@ def services_process() -> list[float]:
 
 
 def elasticsearch() -> list[float]:
-    task = Mock(_config={MAX_RETRIES: COUNT, RETRY_BACKOFF_MS: 100})
-    task._admitted.side_effect = UnavailableError("down")
+    task = Mock(_config={MAX_RETRIES: COUNT, RETRY_BACKOFF_MS: 100}, _other_retries=0)
     delays = []
     for task.retries in range(COUNT):
-        with pytest.raises(RetriableError) as raised:
-            BulkTask.step(task)
-        task._admitted.side_effect.__traceback__ = None
-        delays.append(raised.value.backoff_ms / 1000)
+        error = BulkTask._after_outage(task, UnavailableError("down"))
+        assert isinstance(error, RetriableError)
+        delays.append(error.backoff_ms / 1000)
     return delays
 
 
