@@ -32,7 +32,7 @@ NOT_RESTORED = {
         *listeners listener.security.protocol.map inter.broker.listener.name socket.*.buffer.bytes
         socket.listen.backlog.size log.dir log.dirs metadata.log.dir cordoned.log.dirs config.providers
         confluent.schema.registry.url ottla.metrics.* ottla.services.host ottla.services.worker.processes
-        ottla.connect.allowed.directories""",
+        ottla.connect.allowed.directories ottla.disk.reserve.bytes ottla.balancer.incoming.replicas""",
     "security needs keys and passwords that no backup has, and a part of it would lock out or let in everybody": """
         ssl.* sasl.* security.* delegation.token.* authorizer.class.name super.users allow.everyone.if.no.acl.found
         ottla.bootstrap.scram.credentials ottla.sasl.* ottla.services.allowed.* ottla.services.authentication
@@ -52,6 +52,9 @@ TOPIC_KEYS_NOT_RESTORED = {
 VALUES = {
     "cleanup.policy": "compact,delete",
     "log.cleanup.policy": "compact,delete",
+    "confluent.balancer.exclude.topic.names": "own",
+    "confluent.balancer.exclude.topic.prefixes": "debug-",
+    "ottla.disk.reserve.exempt.topics": "own",
     "leader.replication.throttled.replicas": "0:1",
     "follower.replication.throttled.replicas": "0:1",
     "errors.deadletterqueue.topic.name": "dlq.jobs",
