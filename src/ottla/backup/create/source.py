@@ -201,7 +201,8 @@ async def all_of(calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     # No TaskGroup: after an error, that of Python 3.11 leaves the caller marked as cancelled. A surrounding
     # ``asyncio.timeout`` then ends with CancelledError instead of TimeoutError.
     supervisor = Supervisor(log_failure=False)
+    tasks: list[asyncio.Task[T]] = [supervisor.spawn(call, "backup request") for call in calls]
     try:
-        return await asyncio.gather(*(supervisor.spawn(call, "backup request") for call in calls))
+        return await asyncio.gather(*tasks)
     finally:
         await supervisor.stop()
