@@ -370,7 +370,7 @@ def test_replicas_are_reassigned_after_a_preview(pair: Pair) -> None:
     tab.act("reassignment.start")
     tab.fill(goal="drain", number="1", topic="moved", throttle="10")
     tab.click("Preview")
-    expect(tab.dialog.locator("tbody td")).to_have_text(["moved-0", "1 → 2", "0 B"])
+    expect(tab.dialog.locator("tbody td")).to_have_text(["moved-0", "1 → 2", "0 B", "broker is drained"])
     tab.confirm("Start")
     tab.open("partitions?q=moved")
     expect(tab.row("moved").locator(".badge")).to_have_text(["ok", "2"])

@@ -106,6 +106,8 @@ OTHER_WRITERS: Mapping[str, str] = {
     "backup/create/announcement.py": "the status of backups, with the login of the backup",
     "backup/restore/logs.py": "writes a data directory, without a broker",
     "backup/restore/metadata.py": "the same, for the metadata log",
+    "backup/topic_restore/appender.py": "records that a topic has accepted before, with the user's own login",
+    "backup/topic_restore/topic.py": "the same",
     "broker/coordinators/coordinator_logs.py": "the coordinators' internal topics",
     "broker/coordinators/machine_driver.py": "the coordinators' internal topics",
     "broker/coordinators/transaction/markers.py": "transaction markers, which have no data",
@@ -126,7 +128,7 @@ OTHER_WRITERS: Mapping[str, str] = {
     "sql/execution/processing_log.py": "the server's own topic",
     "streams/health/reporter.py": "the status of an application, with its own login",
 }
-"""The writers that put no record of a user into a topic."""
+"""The writers that put no new record of a user into a topic."""
 
 WRITE_PATH = ("broker/handlers/produce.py", "broker/replicas/*append*.py", "broker/schemas/*.py")
 NO_GUARDS = re.compile(r"compression\..*")
