@@ -313,5 +313,5 @@ def test_every_internal_topic_has_a_row() -> None:
         if name.lstrip("_").isupper() and not name.endswith("_SUFFIX"):
             names.update([value] if isinstance(value, str) else value)
     for path in Path(ottla.__file__).parent.rglob("*.py"):
-        names.update(re.findall(r'(?<!_TABLE): Final = "(_ottla_\w+)"', path.read_text()))
+        names.update(re.findall(r'(?<!TABLE): Final = "(_ottla_\w+)"', path.read_text()))
     assert names == set(TOPICS)
