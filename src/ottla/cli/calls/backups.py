@@ -147,7 +147,7 @@ async def create_backup(
     if offline := _offline_names(point):
         raise BackupError(
             f"the restore point was added without the recent records of offline partitions: {offline}",
-            "bring their brokers back, and the next run catches up. --exclude-topic leaves a topic out for good.",
+            "bring their brokers back, and the next run catches up. --exclude-topic omits a topic permanently.",
         )
     await pruner.prune_if_due()
 

@@ -61,7 +61,7 @@ STATES: Final = ("offline", "under-min-isr", "under-replicated", "moving", "not-
 GOES_ON: Final = "the reassignment continues: `ottla partition wait` follows it, `ottla partition cancel` cancels it"
 BALANCER_MAY_UNDO: Final = (
     "warning: the continuous balancer is on, and may move these replicas again. `ottla cluster decommission` empties a "
-    "broker for good, and confluent.balancer.exclude.topic.names keeps topics in place"
+    "broker permanently, and confluent.balancer.exclude.topic.names keeps topics in place"
 )
 
 topics_option: Final = click.option(
