@@ -267,9 +267,16 @@ def check_disks(node_id: int, directories: "Sequence[LogDirDescription]") -> Ite
         yield problem(DIRECTORIES, f"broker {node_id} cannot open the logs of {names}", "its log has the reason.")
     metadata = directories[0].metadata_disk if directories else None
     # On a disk that it shares with a log directory, it needs no finding of its own.
-    if metadata is not None and all(directory.total_bytes != metadata.total_bytes for directory in directories):
+    if metadata is not None and not any(_may_be_same(directory.disk, metadata) for directory in directories):
         fix = "free space on that disk: the node stops when it cannot write its metadata log."
         yield from _check_reserve(f"{metadata.path} of broker {node_id}", metadata, fix)
+
+
+def _may_be_same(disk: "DiskStatus | None", other: "DiskStatus") -> bool:
+    """Return True if two disks have the same size and state. Their free bytes are not read at the same moment."""
+    if disk is None or (disk.total_bytes, disk.is_full) != (other.total_bytes, other.is_full):
+        return False
+    return (disk.usable_bytes < disk.warning_bytes) == (other.usable_bytes < other.warning_bytes)
 
 
 def _check_reserve(where: str, disk: "DiskStatus", fix: str) -> Iterator[HealthRow]:

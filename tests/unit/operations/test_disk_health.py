@@ -52,3 +52,9 @@ def test_other_brokers_and_a_separate_metadata_disk_are_checked_too() -> None:
     [separate] = findings(replace(DISK, usable_bytes=400 * GIB), metadata)
     assert separate.startswith("error: the disk of /metadata of broker 1 is full")
     assert len(findings(DISK, replace(DISK, path="/metadata"))) == 1
+
+
+def test_a_full_metadata_disk_is_named_beside_a_log_disk_of_the_same_size() -> None:
+    roomy = replace(DISK, usable_bytes=400 * GIB)
+    (finding,) = findings(roomy, replace(DISK, path="/metadata", usable_bytes=0, is_full=True))
+    assert "the disk of /metadata of broker" in finding
