@@ -252,6 +252,8 @@ WRITERS = {
 SERIALIZING = {"SchemaSerializer", "TextSerializer", "framed_writer", "header_writer"}
 NOT_WRITERS = {"formats/display/editing", "formats/display/key_encodings"}
 """They make the bytes of a key to search for it."""
+COPIERS = {"backup/topic_restore/schema_ids"}
+"""They give a stored record the id that its own schema has in another registry. Its rules ran when it was written."""
 
 
 @pytest.fixture(scope="module")
@@ -313,7 +315,8 @@ def importers(wanted: set[str], package: str) -> set[str]:
 
 
 def test_only_the_serializer_names_a_schema_in_a_record() -> None:
-    assert importers({"frame", "header_value", "framing"}, "ottla.formats") - NOT_WRITERS == {"formats/serializer"}
+    framers = importers({"frame", "header_value", "framing"}, "ottla.formats")
+    assert framers - NOT_WRITERS - COPIERS == {"formats/serializer"}
 
 
 def test_every_writer_is_in_the_table() -> None:
