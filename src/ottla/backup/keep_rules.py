@@ -38,6 +38,9 @@ def kept_by_rules(moments: Sequence[int], rules: KeepRules, now_ms: int) -> set[
     for period, count in rules.periods.items():
         last = {datetime.fromtimestamp(moment // 1000, UTC).strftime(PERIODS[period]): moment for moment in moments}
         kept.update(islice(reversed(last.values()), count))
+        if len(last) < count:
+            # Otherwise a backup that is younger than one period would have nothing but its newest point.
+            kept.update(moments[:1])
     return kept
 
 

@@ -42,6 +42,7 @@ TIMES += ("2026-01-02T09:00", "2026-01-02T09:30")
         (KeepRules(periods={"daily": 3}), [1, 2, 6]),
         (KeepRules(periods={"weekly": 2}), [1, 6]),
         (KeepRules(periods={"monthly": 9}), [0, 2, 6]),
+        (KeepRules(periods={"monthly": 2}), [2, 6]),
         (KeepRules(within_ms=HOUR_MS, periods={"monthly": 2}), [2, 5, 6]),
         (KeepRules(newest=2, periods={"weekly": 3}), [0, 1, 5, 6]),
     ],
@@ -49,6 +50,12 @@ TIMES += ("2026-01-02T09:00", "2026-01-02T09:30")
 def test_the_last_point_of_each_period_stays(rules: KeepRules, kept: list[int]) -> None:
     moments = list(map(ms, TIMES))
     assert kept_by_rules(moments, rules, ms("2026-01-02T10:00")) == {moments[index] for index in kept}
+
+
+def test_a_backup_keeps_its_oldest_point_until_it_has_all_periods() -> None:
+    first_day = list(map(ms, TIMES[3:]))
+    assert kept_by_rules(first_day, KeepRules(periods={"daily": 7}), first_day[-1]) == {first_day[0], first_day[-1]}
+    assert kept_by_rules(first_day, KeepRules(periods={"daily": 1}), first_day[-1]) == {first_day[-1]}
 
 
 class History:
