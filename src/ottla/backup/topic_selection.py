@@ -6,7 +6,7 @@ from collections.abc import Collection
 from fnmatch import fnmatchcase
 from typing import Final
 
-from ottla.backup.layout import TopicSelection
+from ottla.backup.layout import APPLICATION_TOPIC, TopicSelection
 from ottla.model.counts import count_text
 from ottla.model.internal_topics import INTERNAL_TOPICS, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
@@ -45,10 +45,19 @@ def selection_omissions(selection: TopicSelection, names: Collection[str]) -> li
         sentence = f"The backup's selection ({selection_text(selection)}) leaves out {topics}."
         if TRANSACTION_STATE in names:
             sentence += " A transaction that also wrote to them is whole in the other topics."
-        if any(map(is_state_topic, excluded)):
-            sentence += " Connectors and SQL queries are restored only with the topics of Connect and SQL."
-        omissions.append(sentence)
+        omissions.append(" ".join([sentence, *consequences_without(excluded)]))
     return omissions
+
+
+def consequences_without(topics: Collection[str]) -> list[str]:
+    """Return a sentence for each kind of job that keeps its state in topics that a backup or a restore leaves out."""
+    sentences = []
+    if any(map(is_state_topic, topics)):
+        sentences.append("Connectors and SQL queries are restored only with the topics of Connect and SQL.")
+    internal = sorted(name for name in topics if APPLICATION_TOPIC.fullmatch(name) and not is_state_topic(name))
+    if internal:
+        sentences.append(f"Streams applications cannot continue without their state in {shown_names(internal)}.")
+    return sentences
 
 
 def _matches(name: str, patterns: Collection[str]) -> bool:

@@ -539,6 +539,7 @@ async def test_a_pattern_selects_topics_and_all_schemas(backup: BuiltBackup, dat
     for name in ("_schemas", "registry-2"):
         backup.topic(name, COMPACT).append([(SCHEMA_KEY, b'{"id":1}')])
     backup.topic("connect-configs", COMPACT).append([connector("a")])
+    backup.topic("shop-totals-changelog", COMPACT).append([(b"ann", b"7")])
     await backup.write()
     with pytest.raises(OperationError, match=r"no topic of that moment matches 'ordres'") as refused:
         await backup.restore(data, patterns=["ord*", "ordres"])
@@ -546,7 +547,11 @@ async def test_a_pattern_selects_topics_and_all_schemas(backup: BuiltBackup, dat
     report = await backup.restore(data, patterns=["ord*"])
     assert set(image_of(data).topics) == {"orders", "_schemas", "registry-2", "__consumer_offsets"}
     assert report.group_offsets == 1
-    assert report.omissions[0].startswith("--topic leaves out 2 topics: connect-configs, payments. Connectors")
+    assert report.omissions[0] == (
+        "--topic leaves out 3 topics: connect-configs, payments, shop-totals-changelog. "
+        "Connectors and SQL queries are restored only with the topics of Connect and SQL. "
+        "Streams applications cannot continue without their state in shop-totals-changelog."
+    )
     assert any("kafkastore.topic=registry-2" in notice for notice in report.notices)
 
 

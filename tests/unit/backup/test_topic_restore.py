@@ -1,15 +1,17 @@
 """The rules of `ottla backup restore-topic`: the moment, schema ids, settings and group offsets."""
 
 from typing import Any
+from unittest.mock import AsyncMock, Mock
 
 import pytest
 from msgspec.structs import replace
 
 from ottla.backup.errors import BackupError
 from ottla.backup.layout import PartitionState, Point, Sample, TopicOffsets, TopicState
-from ottla.backup.topic_restore.groups import ClusterGroups, new_offset
+from ottla.backup.topic_restore.groups import ClusterGroups, new_offset, read_groups
 from ottla.backup.topic_restore.lost_records import lost_offsets
 from ottla.backup.topic_restore.moments import TopicHistories
+from ottla.backup.topic_restore.run import omissions_of_records
 from ottla.backup.topic_restore.schema_ids import SchemaUsage
 from ottla.backup.topic_restore.settings import source_settings
 from ottla.backup.topic_restore.survey import PartitionSurvey
@@ -17,6 +19,7 @@ from ottla.client import GroupDescription, MemberDescription
 from ottla.records.reader import Record
 from ottla.sql.execution.engine import QUERY_PREFIX
 from ottla.sql.other_servers import SERVERS_GROUP
+from ottla.wire.errors import ErrorCode, KafkaError
 
 
 def topic(name: str, topic_id: str = "first", records: int = 1, start: int = 5, **fields: Any) -> TopicState:
@@ -162,3 +165,18 @@ def test_a_failed_query_counts_as_running_while_its_server_runs(*, has_server: b
     query = f"{QUERY_PREFIX}CTAS_TOTALS_1"
     groups = ClusterGroups({SERVERS_GROUP: servers}, {})
     assert groups.readers("orders", [query, "billing"]) == [query] * has_server
+
+
+async def test_a_group_that_cannot_be_described_is_named_unless_it_is_gone() -> None:
+    errors = {"billing": ErrorCode.COORDINATOR_NOT_AVAILABLE, "deleted": ErrorCode.GROUP_ID_NOT_FOUND}
+    admin = AsyncMock()
+    admin.list_groups.return_value = [Mock(group_id=name) for name in errors]
+    admin.describe_groups.return_value = {name: KafkaError(code) for name, code in errors.items()}
+    (notice,) = (await read_groups(admin, ["orders"])).notices()
+    assert notice.startswith("the group billing cannot be described")
+
+
+def test_only_the_omissions_about_records_are_repeated() -> None:
+    transactions = "The brokers cannot list transactions, so a transaction that was committing may be incomplete."
+    users = "SCRAM credentials cannot be read. Create these users again: ann."
+    assert omissions_of_records([users, transactions]) == [transactions]

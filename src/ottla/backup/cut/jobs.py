@@ -18,9 +18,9 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.backup.cut.survey import Survey
+from ottla.backup.layout import APPLICATION_TOPIC
 from ottla.records.batch import NO_PRODUCER_ID
 
-_INTERNAL_TOPIC: Final = re.compile(r"(.+)-(?:repartition|changelog|subscription-(?:registration|response)-topic)")
 _CONNECT_OFFSETS: Final = re.compile(r".*connect.*offsets?")
 """Source connectors that write exactly once are jobs too, which have their offsets in such a topic."""
 
@@ -137,7 +137,7 @@ class Jobs:
 
 def _owner_of(topic: str, groups: Collection[str]) -> str | None:
     """Return the group with the longest name that begins the name of a repartition or changelog topic."""
-    match = _INTERNAL_TOPIC.fullmatch(topic)
+    match = APPLICATION_TOPIC.fullmatch(topic)
     prefix = match[1] if match else ""
     while prefix := prefix.rpartition("-")[0]:
         if prefix in groups:

@@ -15,10 +15,10 @@ from ottla.backup.layout import Point, TopicState
 from ottla.backup.restore.moment import MomentReader
 from ottla.backup.restore.service_topics import Role, ServiceTopics
 from ottla.backup.store import BackupStore
+from ottla.backup.topic_selection import consequences_without
 from ottla.model.counts import count_text
 from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
-from ottla.services.state_topics import is_state_topic
 
 COORDINATOR_TOPICS: Final = (CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE)
 """They are read to find the cut, and not copied."""
@@ -119,6 +119,4 @@ def _left_out(names: list[str]) -> tuple[str, ...]:
     if not names:
         return ()
     sentence = f"--topic leaves out {count_text(len(names), 'topic')}: {shown_names(names)}."
-    if any(map(is_state_topic, names)):
-        sentence += " Connectors and SQL queries are restored only with the topics of Connect and SQL."
-    return (sentence,)
+    return (" ".join([sentence, *consequences_without(names)]),)

@@ -16,6 +16,7 @@ from ottla.model import TopicPartition
 from ottla.operations import offset_reset
 from ottla.operations.groups import committed_offsets
 from ottla.operations.rows import SeekRow
+from ottla.wire.errors import ErrorCode
 
 Positions = dict[str, dict[int, int]]
 """Offsets in one topic, by group and partition."""
@@ -27,6 +28,14 @@ class ClusterGroups(NamedTuple):
 
     described: Mapping[str, GroupDescription]
     committed: Mapping[str, Mapping[TopicPartition, int]]
+    undescribed: Mapping[str, KafkaError] = {}
+    """The groups that are listed, but whose members and offsets are unknown."""
+
+    def notices(self) -> list[str]:
+        return [
+            f"the group {name} cannot be described, so it may be reading the restored topics: {error}"
+            for name, error in self.undescribed.items()
+        ]
 
     def positions(self, topic: str) -> Positions:
         found: Positions = defaultdict(dict)
@@ -54,6 +63,11 @@ async def read_groups(admin: Admin, topics: Collection[str]) -> ClusterGroups:
     names = [group.group_id for group in await admin.list_groups() if not group.group_id.startswith(GROUP_PREFIX)]
     answers = await admin.describe_groups(names)
     described = {name: group for name, group in answers.items() if not isinstance(group, KafkaError)}
+    undescribed = {
+        name: error
+        for name, error in answers.items()
+        if isinstance(error, KafkaError) and error.code is not ErrorCode.GROUP_ID_NOT_FOUND
+    }
     committed = {}
     for name, group in described.items():
         if group.type != "share":
@@ -62,7 +76,7 @@ async def read_groups(admin: Admin, topics: Collection[str]) -> ClusterGroups:
                 for partition, found in (await admin.group_offsets(name)).items()
                 if partition.topic in topics and isinstance(found, OffsetAndMetadata)
             }
-    return ClusterGroups(described, committed)
+    return ClusterGroups(described, committed, undescribed)
 
 
 def stored_positions(offsets: Mapping[OffsetKey, CommittedOffset], topic: str) -> Positions:

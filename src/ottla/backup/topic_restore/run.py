@@ -1,7 +1,9 @@
 """The steps of restoring topics into a running cluster, in their order."""
 
+import re
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -10,7 +12,7 @@ from ottla.backup.cut import CutError, Target, moment_text
 from ottla.backup.deviations import Deviation, deviations_of
 from ottla.backup.errors import BackupError
 from ottla.backup.journal import Journal
-from ottla.backup.offline import offline_omissions
+from ottla.backup.offline import omissions_with
 from ottla.backup.restore.selection import select
 from ottla.backup.rows import TopicsReport
 from ottla.backup.store import BackupStore
@@ -26,6 +28,9 @@ from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.operations.findings import shown_names
 from ottla.operations.rows import SeekRow
 from ottla.registry.store.records import TOPIC as SCHEMAS_TOPIC
+
+_ABOUT_RECORDS: Final = re.compile(r"\b(records|offsets|transactions?)\b")
+"""Omissions are stored as sentences. Those about users and settings do not concern a running cluster."""
 
 
 class Request(Struct, frozen=True, kw_only=True):
@@ -93,7 +98,8 @@ async def prepare_restore(
     }
     moment_ms, notices = _choose_moment(histories, list(destinations.values()), request.at_ms)
     target, source = await _cut(store, journal, moment_ms, list(request.names))
-    notices += (*map(str, journal.damaged_entries.values()), *offline_omissions(target.topics))
+    notices += map(str, journal.damaged_entries.values())
+    notices += omissions_of_records(omissions_with(target.point, target.topics))
     notices += (*target.notices, *source.plan.notices)
     stored = await stored_registry(source)
     topics = []
@@ -106,6 +112,7 @@ async def prepare_restore(
             if lost := lost_offsets(journal.points, moment_ms, topic.topic):
                 notices.append(f"{name} lacks {lost:,} or more later offsets that were deleted before they were copied")
     groups = await read_groups(clients.admin, list(request.names.values()))
+    notices += groups.notices()
     rows: list[SeekRow] = []
     for topic in topics:
         rows += await _survey(topic, source, groups, request, on_progress)
@@ -135,6 +142,11 @@ async def prepare_restore(
         topics=topics,
         registry=registry,
     )
+
+
+def omissions_of_records(omissions: Iterable[str]) -> list[str]:
+    """Return those of a restore point that can concern restored topics and their groups."""
+    return [omission for omission in omissions if _ABOUT_RECORDS.search(omission)]
 
 
 def _choose_moment(
