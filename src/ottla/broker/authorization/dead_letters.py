@@ -11,12 +11,13 @@ from msgspec.structs import replace
 
 from ottla.broker.authorization.access import Access, Denial, group, topic
 from ottla.config.definitions import require_group_key
-from ottla.config.groups.dead_letters import AUTHOR, COPY_RECORD, TOPIC_NAME, Author
+from ottla.config.groups.dead_letters import AUTHOR, Author
 from ottla.config.groups.share import ShareGroupConfig
 from ottla.metadata.controller.configs import ConfigOperation
 from ottla.metadata.image import ConfigResource, ResourceType
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import ANY_USER, WILDCARD, Operation
+from ottla.wire.dead_letters import COPY_RECORD, TOPIC_NAME
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages import alter_configs_request as legacy
 from ottla.wire.messages import incremental_alter_configs_request as incremental

@@ -15,13 +15,13 @@ from ottla.cli.output.printing import say
 from ottla.cli.output.rows import MigrationState, NewNode
 from ottla.client import Admin, AuthorizationError, ConfigResource, KafkaError, UnknownTopicError
 from ottla.config.addresses import authority
-from ottla.config.groups.dead_letters import TOPIC_NAME
 from ottla.operations.draining import ALL_BROKERS
 from ottla.operations.errors import OperationError, raise_first
 from ottla.operations.findings import problem
 from ottla.operations.membership.decommission import AUTO_JOIN, BOOTSTRAP_SERVERS
 from ottla.operations.membership.members import PRODUCT_NAMES, Membership, NoQuorumApi, Product, read_membership
 from ottla.operations.rows import HealthRow
+from ottla.wire.dead_letters import TOPIC_NAME
 
 POLL_SECONDS: Final = 0.5
 SETTLE_SECONDS: Final = 30.0

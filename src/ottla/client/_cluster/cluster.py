@@ -129,6 +129,13 @@ class Cluster:
         self._startup_seconds = startup_seconds
         self.limits = limits or PeerLimits()
         self._recovery = recovery or Recovery()
+        self.client_options: Mapping[str, Any] = {
+            "bootstrap_servers": bootstrap_servers,
+            "client_id": client_id,
+            "tls": tls,
+            "sasl": sasl,
+        }
+        """The arguments for another client of this cluster, with the same login."""
         self.rng = rng or Random()
         self._metadata = Metadata()
         self.outages = OutageLog()

@@ -3,9 +3,10 @@
 from collections.abc import Mapping
 
 from ottla.config.definitions import require_group_key
-from ottla.config.groups.dead_letters import NAME_PREFIX, TOPIC_NAME, name_problem
+from ottla.config.groups.dead_letters import NAME_PREFIX, name_problem
 from ottla.config.groups.values import broker_value, group_bounds, group_value
 from ottla.config.key import ConfigError
+from ottla.wire.dead_letters import TOPIC_NAME
 
 
 def check_group_settings(broker: Mapping[str, str], overrides: Mapping[str, str]) -> None:

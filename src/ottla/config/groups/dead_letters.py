@@ -4,11 +4,9 @@ from typing import Final, NamedTuple, Self
 
 from ottla.model.topic_names import topic_name_problem
 
-TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
-COPY_RECORD: Final = "errors.deadletterqueue.copy.record.enable"
 NAME_PREFIX: Final = "errors.deadletterqueue.topic.name.prefix"
 AUTHOR: Final = "ottla.deadletterqueue.author"
-"""A broker with an authorizer sets this key whenever a user sets one of the others."""
+"""A broker with an authorizer sets this key whenever a user sets the topic or its copy option."""
 
 _BEFORE_HOST: Final = " from "
 

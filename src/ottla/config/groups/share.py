@@ -6,8 +6,9 @@ from typing import Self
 
 from msgspec import Struct
 
-from ottla.config.groups.dead_letters import AUTHOR, COPY_RECORD, NAME_PREFIX, TOPIC_NAME, Author
+from ottla.config.groups.dead_letters import AUTHOR, NAME_PREFIX, Author
 from ottla.config.groups.values import broker_value, group_value
+from ottla.wire.dead_letters import COPY_RECORD, TOPIC_NAME
 
 
 class ShareGroupConfig(Struct, frozen=True, kw_only=True):

@@ -20,7 +20,6 @@ from ottla.config.definitions import (
     topic_key,
 )
 from ottla.config.groups.checks import check_dead_letter_topic, check_group_settings
-from ottla.config.groups.dead_letters import TOPIC_NAME
 from ottla.config.key import ConfigError, ConfigType, parse_value
 from ottla.config.log import KEY_VALIDATION, VALUE_VALIDATION, LogConfig, check_validated_topic, topic_default
 from ottla.config.remote_storage import check_tiered_topic
@@ -30,6 +29,7 @@ from ottla.metadata.image import CLUSTER_DEFAULT, ConfigResource, ResourceType
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision
 from ottla.model.internal_topics import INTERNAL_TOPICS, REMOTE_LOG_METADATA
+from ottla.wire.dead_letters import TOPIC_NAME
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.config_record import ConfigRecord
 

@@ -14,15 +14,9 @@ from ottla.records.batch import BATCH_OVERHEAD
 from ottla.records.builder import BatchBuilder, record_size_max
 from ottla.records.reader import Header, Record
 from ottla.shares.delivery.ledger import Undeliverable
-from ottla.wire.conditions import rename_unchecked
+from ottla.wire.dead_letters import COPY_OMITTED, TOPIC_ENABLE, context_headers, with_context
 from ottla.wire.errors import ErrorCode, KafkaError
 
-TOPIC_ENABLE: Final = "errors.deadletterqueue.group.enable"
-HEADER_PREFIX: Final = "__dlq.errors."
-REJECTED: Final = "Offset rejected by client."
-EXHAUSTED: Final = "Offset delivery count exceeded the threshold."
-COPY_OMITTED: Final = f"{HEADER_PREFIX}copy.omitted"
-"""Ottla's header for a dead letter that should have the record's key and value, but cannot."""
 _REFUSALS: Final = (ErrorCode.INVALID_RECORD, ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_LARGE)
 """The errors of Produce that depend on the records."""
 
@@ -52,9 +46,7 @@ class DeadLetter(Struct, frozen=True, kw_only=True):
         """Return the key, the value and the headers."""
         if self.copy is None:
             return None, None, list(self.context)
-        replaced = dict(self.context)
-        headers = [(name, value) for name, value in rename_unchecked(self.copy.headers) if name not in replaced]
-        return self.copy.key, self.copy.value, [*headers, *self.context]
+        return self.copy.key, self.copy.value, with_context(self.copy.headers, self.context)
 
     @property
     def size_max(self) -> int:
@@ -104,15 +96,9 @@ class DeadLetterBatch(Struct, kw_only=True):
         return [replace(self, letters=letters[:half]), replace(self, letters=letters[half:])]
 
     def _letter(self, offset: int, cause: Undeliverable, originals: Mapping[int, Record] | None) -> DeadLetter:
-        facts = {
-            "topic": self.source.topic,
-            "partition": self.source.partition,
-            "offset": offset,
-            "group": self.group_id,
-            "delivery.count": cause.delivery_count,
-            "message": REJECTED if cause.is_rejected else EXHAUSTED,
-        }
-        context = tuple((HEADER_PREFIX + name, str(fact).encode()) for name, fact in facts.items())
+        context = context_headers(
+            self.group_id, self.source, offset, delivery_count=cause.delivery_count, is_rejected=cause.is_rejected
+        )
         if originals is None:
             return DeadLetter(offset=offset, context=context)
         letter = DeadLetter(offset=offset, context=context, copy=originals.get(offset))

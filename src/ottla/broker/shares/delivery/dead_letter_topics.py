@@ -12,7 +12,8 @@ from ottla.config.groups.share import ShareGroupConfig
 from ottla.config.log import LogConfig
 from ottla.metadata.controller.topics import CreateTopics, NewTopic
 from ottla.model import TopicPartition
-from ottla.shares.delivery.dead_letters import TOPIC_ENABLE, DeadLetterBatch, check_topic
+from ottla.shares.delivery.dead_letters import DeadLetterBatch, check_topic
+from ottla.wire.dead_letters import TOPIC_ENABLE
 from ottla.wire.errors import ErrorCode, KafkaError
 
 APPEND_SECONDS: Final = 10.0
