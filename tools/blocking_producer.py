@@ -25,7 +25,11 @@ def start(self) -> None:
 ''',
     "send": '''
 def send(BLOCK_PARAMETERS) -> RecordMetadata:
-    """Send a record and wait until it is acknowledged. Raises ``KafkaError``."""
+    """Send a record and wait until it is acknowledged. Raises ``KafkaError``.
+
+    With a ``delay_ms`` above zero, the record waits that long in a delay topic, to which the result refers. A
+    running ``ShareConsumer.run`` of ``topic`` then appends it to ``topic``.
+    """
     return self.send_soon(BLOCK_ARGUMENTS).result()
 ''',
     "send_soon": '''

@@ -30,6 +30,7 @@ from ottla.client._producer.record import (
     Headers,
     ProducerInterceptor,
     ProducerRecord,
+    as_bytes,
     as_record,
     header_pairs,
 )
@@ -40,6 +41,7 @@ from ottla.client._producer.settings import SenderSettings, check_settings, code
 from ottla.client._serde import Serializer
 from ottla.client._serializers import Serializers
 from ottla.model import TopicPartition
+from ottla.model.delays import Delay, checked_delay
 from ottla.records.builder import RECORD_OVERHEAD_MAX
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -49,6 +51,7 @@ if TYPE_CHECKING:
 
     from ottla.client._config.translation import Dialect
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+    from ottla.client._producer.delayed import DelayTopics
     from ottla.client._producer.transactions import GroupMetadata, Transactions
     from ottla.client._security.sasl import Sasl, Tls
 
@@ -74,6 +77,7 @@ class Producer:
     _batcher: Batcher
     _sender: Sender | None = None
     _supervisor: Supervisor | None = None
+    _delay_topics: "DelayTopics | None" = None
     _loop: asyncio.AbstractEventLoop | None = None
     _forked = False
     """True in a child process that was forked after the producer was started: event loop and connections belong to the
@@ -228,10 +232,15 @@ class Producer:
         partition: int | None = None,
         headers: Headers = (),
         timestamp_ms: int | None = None,
+        delay_ms: float | None = None,
     ) -> RecordMetadata:
-        """Send a record and wait until it is acknowledged. Raises ``KafkaError``."""
+        """Send a record and wait until it is acknowledged. Raises ``KafkaError``.
+
+        With a ``delay_ms`` above zero, the record waits that long in a delay topic, to which the result refers. A
+        running ``ShareConsumer.run`` of ``topic`` then appends it to ``topic``.
+        """
         receipt = await self.send_soon(
-            topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms
+            topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms, delay_ms=delay_ms
         )
         return await receipt
 
@@ -244,6 +253,7 @@ class Producer:
         partition: int | None = None,
         headers: Headers = (),
         timestamp_ms: int | None = None,
+        delay_ms: float | None = None,
     ) -> Receipt:
         """Queue a record and return a receipt that gives the result. Waits only for metadata and for room in the
         buffer.
@@ -251,8 +261,9 @@ class Producer:
         Raises ``KafkaError`` for errors that are known at once: the topic or partition does not exist, the record is
         too large, or there is no room within ``max_block_ms``.
         """
-        if not self._plain:
-            return await self._send_prepared(ProducerRecord(topic, value, key, partition, headers, timestamp_ms))
+        if not self._plain or delay_ms is not None:
+            record = ProducerRecord(topic, value, key, partition, headers, timestamp_ms)
+            return await self._send_prepared(record, 0 if delay_ms is None else checked_delay(delay_ms))
         accumulator = self._accumulator
         route = self._routes.get(topic)
         if route is None or accumulator.buffered_bytes >= accumulator.buffer_bytes or self._transactions is not None:
@@ -474,15 +485,25 @@ class Producer:
             await self._ready(topic, headers)
             await self._serializers.bind(topic)
 
-    async def _send_prepared(self, record: ProducerRecord) -> Receipt:
+    async def _send_prepared(self, record: ProducerRecord, delay_ms: int = 0) -> Receipt:
         for interceptor in self._interceptors:
             record = interceptor.on_send(record)
         await self._bind_serializers(record.topic, record.headers)
         route = await self._ready(record.topic, record.headers)
         key, value, headers = self._serializers.content(record)
         timestamp = time_ns() // 1_000_000 if record.timestamp_ms is None else timestamp_of(record.timestamp_ms)
+        partition = record.partition
+        if delay_ms:
+            chosen = self._router.choose(route, None if key is None else as_bytes(key, "key"), partition)
+            delay = Delay(
+                delay_ms=delay_ms,
+                partition=None if chosen is None else chosen.partition.partition,
+                timestamp_ms=None if record.timestamp_ms is None else timestamp,
+            )
+            route, partition, headers = await self._redirect(route, headers, delay)
+            timestamp = time_ns() // 1_000_000
         opened = self._accumulator.opened
-        batch = self._batcher.add(route, key, value, headers, record.partition, timestamp)
+        batch = self._batcher.add(route, key, value, headers, partition, timestamp)
         receipt = Receipt(batch, len(batch.values) - 1)
         if self._interceptors:
             receipt.add_done_callback(lambda done: self._tell(record, done))
@@ -491,6 +512,20 @@ class Producer:
             if not self._sender.send_now(batch.queue):
                 await asyncio.sleep(0)
         return receipt
+
+    async def _redirect(self, target: Route, headers: Headers, delay: Delay) -> tuple[Route, int, Headers]:
+        """Return the route, the partition and the headers with which a record waits in the delay topic."""
+        if self._delay_topics is None:
+            from ottla.client._producer.delayed import DelayTopics  # noqa: PLC0415 - only for delayed records
+
+            self._delay_topics = DelayTopics(self._cluster)
+        transactions = self._transactions
+        number = 0 if transactions is None else transactions.number
+        topic, partition, headers = await self._delay_topics.redirect(target.known, headers, delay)
+        route = await self._ready(topic, ())
+        if transactions is not None:
+            transactions.check_still_open(number)
+        return route, partition, headers
 
     def _tell(self, record: ProducerRecord, receipt: Receipt) -> None:
         error = receipt.exception()

@@ -13,6 +13,7 @@ from ottla.client._config.validation import check_share_consumer_options, check_
 from ottla.client._consumer.decode import record_maker
 from ottla.client._errors import ClientClosedError
 from ottla.client._serde import Deserializer, KeyT, ValueT, deserialize_function
+from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.ledger import AckType
@@ -211,7 +212,8 @@ class ShareConsumer(Generic[KeyT, ValueT]):
                 stopping=self._stopping,
                 retry_backoff_seconds=retry_backoff_ms / 1000,
             )
-            await worker.run(concurrency, stop_timeout_ms / 1000)
+            async with DelayedJobs(self._fetcher):
+                await worker.run(concurrency, stop_timeout_ms / 1000)
 
     def stop(self) -> None:
         """Make the current or next ``run`` take no more records, and return when its handlers have finished."""

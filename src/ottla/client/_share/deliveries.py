@@ -69,7 +69,7 @@ class Deliveries:
         self._handed_out.clear()
 
     def _deserialized(self, raw: ShareRecord) -> ShareRecord:
-        *fields, _delivery_count = astuple(raw)
+        *fields, _delivery_count, _retry = astuple(raw)
         made = self._make(*fields)
         return replace(raw, key=made.key, value=made.value)
 

@@ -6,7 +6,7 @@ is granted only for the demand that the buffer and the other quotas do not cover
 
 import asyncio
 from collections import defaultdict, deque
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from math import ceil, inf
 
 from ottla.client._cluster.cluster import Cluster
@@ -19,8 +19,12 @@ from ottla.client._share.outcomes import Outcomes
 from ottla.client._share.records import ShareRecord
 from ottla.client._share.requests import ShareSettings
 from ottla.client._share.session import ShareSession
+from ottla.model import Uuid
 from ottla.runtime.futures import wait_for
 from ottla.wire.errors import ErrorCode, KafkaError
+
+Unwrap = Callable[[ShareRecord], ShareRecord | None]
+"""Returns the record that the program gets instead; None for one that is accepted unseen."""
 
 
 class ShareFetcher:
@@ -35,6 +39,10 @@ class ShareFetcher:
         self.active_at = -inf
         """When the program last asked for records, on the loop's clock; infinite while a worker runs."""
         self._assignment: Assignment = frozenset()
+        self._sources: dict[str, Uuid] = {}
+        """The topics that are fetched without an assignment, by name."""
+        self._unwrappers: dict[str, Unwrap] = {}
+        """Also of removed sources, whose last fetch may still return records."""
         self._sessions: dict[int, ShareSession] = {}
         """By node id. The session that has waited longest for a quota comes first."""
         self._demand = 0
@@ -69,11 +77,17 @@ class ShareFetcher:
 
     def assigned(self) -> list[TopicIdPartition]:
         """Return the assigned partitions whose topics are known."""
-        return [
-            TopicIdPartition(topic_id, topic.name, number)
-            for topic_id, number in self._assignment
-            if (topic := self.cluster.topic_by_id(topic_id)) is not None
-        ]
+        return self._known(self._assignment)
+
+    def add_source(self, topic: str, topic_id: Uuid, unwrap: Unwrap) -> None:
+        """Fetch from the only partition of a topic too, although it is not assigned."""
+        self._sources[topic] = topic_id
+        self._unwrappers[topic] = unwrap
+        self._reroute.set()
+
+    def remove_source(self, topic: str) -> None:
+        del self._sources[topic]
+        self._reroute.set()
 
     # For the program
 
@@ -157,7 +171,10 @@ class ShareFetcher:
 
     def deliver(self, records: Iterable[tuple[Lock, ShareRecord]]) -> None:
         """Add records to the buffer. That ends the demand, until the program has seen them."""
-        self.buffer.extend(records)
+        if not self._unwrappers:
+            self.buffer.extend(records)
+        else:
+            self._deliver_unwrapped(records)
         self._demand = 0
         self.notify()
 
@@ -170,18 +187,35 @@ class ShareFetcher:
     def refresh_metadata(self) -> None:
         self._stale.set()
 
+    def _deliver_unwrapped(self, records: Iterable[tuple[Lock, ShareRecord]]) -> None:
+        for lock, fetched in records:
+            unwrap = self._unwrappers.get(fetched.topic)
+            record = fetched if unwrap is None else unwrap(fetched)
+            if record is None:
+                self.acknowledge(lock, AckType.ACCEPT)
+            else:
+                self.buffer.append((lock, record))
+
     # Routing
+
+    def _known(self, partitions: Assignment) -> list[TopicIdPartition]:
+        return [
+            TopicIdPartition(topic_id, topic.name, number)
+            for topic_id, number in partitions
+            if (topic := self.cluster.topic_by_id(topic_id)) is not None
+        ]
 
     def _leader_count(self) -> int:
         return sum(1 for session in self._sessions.values() if session.partitions)
 
     def _route(self, group: asyncio.TaskGroup) -> None:
         by_leader = defaultdict(list)
-        for partition in self.assigned():
+        wanted = self._assignment | {(topic_id, 0) for topic_id in self._sources.values()}
+        for partition in self._known(wanted):
             leader = self.cluster.leader(partition.by_name)
             if leader >= 0:
                 by_leader[leader].append(partition)
-        if sum(map(len, by_leader.values())) < len(self._assignment):
+        if sum(map(len, by_leader.values())) < len(wanted):
             self.refresh_metadata()
         for node_id in by_leader.keys() - self._sessions.keys():
             self._sessions[node_id] = ShareSession(self, node_id, Ledger(node_id, self._record_outcomes))
@@ -201,7 +235,7 @@ class ShareFetcher:
             await wait_for(self._stale, self.settings.metadata_seconds)
             self._stale.clear()
             try:
-                await self.cluster.refresh(self.settings.topics)
+                await self.cluster.refresh([*self.settings.topics, *self._sources])
             except (ConnectionError, KafkaError) as error:
                 self._stale.set()
                 if isinstance(error, KafkaError) and not is_retriable(error):

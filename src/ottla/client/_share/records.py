@@ -5,6 +5,7 @@ from typing import Literal
 
 from ottla.client._consumer.decode import ConsumerRecord, RecordKeyT, RecordValueT
 from ottla.model import TopicPartition
+from ottla.model.delays import Retry
 from ottla.wire.errors import ErrorCode, KafkaError
 
 AcknowledgeType = Literal["accept", "release", "reject", "renew"]
@@ -15,6 +16,8 @@ class ShareRecord(ConsumerRecord[RecordKeyT, RecordValueT], frozen=True, gc=Fals
 
     delivery_count: int = 1
     """How often the group has acquired the record, this delivery included."""
+    retry: Retry | None = None
+    """For a stored retry, what has happened to the job before it was stored."""
 
 
 class RejectRecord(Exception):

@@ -141,10 +141,15 @@ class Producer:
         partition: int | None = None,
         headers: Headers = (),
         timestamp_ms: int | None = None,
+        delay_ms: float | None = None,
     ) -> RecordMetadata:
-        """Send a record and wait until it is acknowledged. Raises ``KafkaError``."""
+        """Send a record and wait until it is acknowledged. Raises ``KafkaError``.
+
+        With a ``delay_ms`` above zero, the record waits that long in a delay topic, to which the result refers. A
+        running ``ShareConsumer.run`` of ``topic`` then appends it to ``topic``.
+        """
         return self.send_soon(
-            topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms
+            topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms, delay_ms=delay_ms
         ).result()
 
     def send_soon(
@@ -156,6 +161,7 @@ class Producer:
         partition: int | None = None,
         headers: Headers = (),
         timestamp_ms: int | None = None,
+        delay_ms: float | None = None,
     ) -> Future[RecordMetadata]:
         """Queue a record; the future tells its fate. Waits only while the client is far behind."""
         return self._send_queue.put(
@@ -163,7 +169,13 @@ class Producer:
                 topic,
                 value,
             ),
-            {"key": key, "partition": partition, "headers": headers, "timestamp_ms": timestamp_ms},
+            {
+                "key": key,
+                "partition": partition,
+                "headers": headers,
+                "timestamp_ms": timestamp_ms,
+                "delay_ms": delay_ms,
+            },
         )
 
     def send_many(
