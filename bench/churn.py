@@ -1,14 +1,14 @@
 """The memory of one node while clients, groups and topics come and go.
 
-    python bench/churn.py [--minutes 120] [--expiry-minutes 5]
+    python bench/churn.py [--minutes 120] [--expiry-minutes 0]
 
 Each round, confluent-kafka connects a new idempotent producer, a new transactional producer that commits or aborts,
 and a member of a new group that commits its offsets; some sockets connect and send nothing. Every fifth round creates a
 topic and deletes an old one. One topic stays throughout.
 
 Kafka's rules keep a producer id for a day, and a transactional id and a group's offsets for a week, so a node's state
-grows for that long. `--expiry-minutes` shortens the three, and the log's retention, so that the run reaches the steady
-state: whatever still grows then is a leak. With 0 the node has its default settings.
+grows by a few dozen bytes of each for that long. `--expiry-minutes` shortens the three, and the log's retention:
+whatever still grows then is a leak. With 0 the node has its default settings.
 
 The figure is the process's anonymous memory, which leaves out the mapped files that the kernel drops and reads again.
 """
@@ -136,7 +136,7 @@ def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--minutes", type=float, default=120, help="the length of the run")
     parser.add_argument(
-        "--expiry-minutes", type=int, default=5, help="how long the node keeps state; 0 for the defaults"
+        "--expiry-minutes", type=int, default=0, help="how long the node keeps state; 0 for the defaults"
     )
     parser.add_argument("--round-seconds", type=float, default=3, help="the time from one round to the next")
     options = parser.parse_args()

@@ -5,13 +5,14 @@ marker of its producer; it then becomes visible only if the log has no newer com
 removes the visible and the pending offsets of its partition.
 """
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import NamedTuple
 
 from ottla.groups.commands import FetchedOffset, FetchOffsets, FetchResult
 from ottla.groups.group import Group
 from ottla.groups.records import NO_EXPIRY, NO_PRODUCER, CommittedOffset, OffsetKey, OffsetRecord, TransactionMarker
 from ottla.model import Uuid
+from ottla.model.packed_dict import PackedDict, Row
 from ottla.wire.errors import ErrorCode
 
 
@@ -33,7 +34,7 @@ class OffsetTable:
     __slots__ = ("_by_group", "_open", "_open_by_group", "_pending")
 
     def __init__(self) -> None:
-        self._by_group: dict[str, _Topics] = {}
+        self._by_group: PackedDict[str, _Topics] = PackedDict(_to_row, _from_row)
         self._pending: dict[int, dict[OffsetKey, _Entry]] = {}
         self._open: dict[OffsetKey, dict[int, None]] = {}
         self._open_by_group: dict[str, int] = {}
@@ -68,6 +69,10 @@ class OffsetTable:
                 if current is None or current.log_offset < entry.log_offset:
                     self._put(key, entry)
 
+    def pack(self, is_idle: Callable[[str], bool]) -> None:
+        """Compress the committed offsets of the groups for whose id ``is_idle`` returns True."""
+        self._by_group.pack(lambda group_id, _: is_idle(group_id))
+
     # -- look-ups
 
     def get(self, key: OffsetKey) -> CommittedOffset | None:
@@ -78,12 +83,9 @@ class OffsetTable:
         """Return True if the partition has a committed or a pending offset."""
         return key in self._open or self._entry(key) is not None
 
-    def groups(self) -> Iterator[str]:
-        return iter(self._by_group)
-
     def keys_of(self, group_id: str) -> list[OffsetKey]:
         """Return all partitions for which the group has a committed or a pending offset."""
-        topics = self._by_group.get(group_id, {})
+        topics = self._topics_of(group_id)
         keys = [
             OffsetKey(group_id, topic, partition) for topic, partitions in topics.items() for partition in partitions
         ]
@@ -96,7 +98,7 @@ class OffsetTable:
         """Return the group's committed offsets, without those of a deleted topic that had the same name."""
         if command.topics is None:
             return FetchResult(topics=tuple(self._fetch_all(command)))
-        stored = self._by_group.get(command.group_id, {})
+        stored = self._topics_of(command.group_id)
         return FetchResult(
             topics=tuple(
                 (
@@ -115,7 +117,7 @@ class OffsetTable:
         """Return tombstones for the expired offsets, and True if the group has no offset left after them."""
         tombstones: list[OffsetRecord] = []
         everything = group.group_id not in self._open_by_group
-        for topic, partitions in self._by_group.get(group.group_id, {}).items():
+        for topic, partitions in self._topics_of(group.group_id).items():
             if group.is_subscribed_to(topic):
                 everything = False
                 continue
@@ -130,7 +132,7 @@ class OffsetTable:
     def of_deleted_topic(self, topic: str, topic_id: Uuid) -> list[OffsetRecord]:
         """Return tombstones for all offsets of this name that were committed with this topic id or without an id."""
         records: dict[OffsetKey, OffsetRecord] = {}
-        for group_id, topics in self._by_group.items():
+        for group_id, topics in self._by_group.items(mentioning=topic):
             for partition, entry in topics.get(topic, {}).items():
                 if entry.committed.topic_id in (Uuid.ZERO, topic_id):
                     key = OffsetKey(group_id, topic, partition)
@@ -144,7 +146,7 @@ class OffsetTable:
     # -- internals
 
     def _fetch_all(self, command: FetchOffsets) -> Iterator[tuple[str, Uuid, tuple[FetchedOffset, ...]]]:
-        for topic, partitions in self._by_group.get(command.group_id, {}).items():
+        for topic, partitions in self._topics_of(command.group_id).items():
             offsets = (
                 self._fetch_one(command, topic, Uuid.ZERO, partition, entry) for partition, entry in partitions.items()
             )
@@ -165,11 +167,18 @@ class OffsetTable:
             metadata=committed.metadata,
         )
 
+    def _topics_of(self, group_id: str) -> _Topics:
+        """Return a group's committed offsets, for reading."""
+        return self._by_group.peek(group_id) or {}
+
     def _entry(self, key: OffsetKey) -> _Entry | None:
-        return self._by_group.get(key.group_id, {}).get(key.topic, {}).get(key.partition)
+        return (self._by_group.get(key.group_id) or {}).get(key.topic, {}).get(key.partition)
 
     def _put(self, key: OffsetKey, entry: _Entry) -> None:
-        self._by_group.setdefault(key.group_id, {}).setdefault(key.topic, {})[key.partition] = entry
+        topics = self._by_group.get(key.group_id)
+        if topics is None:
+            topics = self._by_group[key.group_id] = {}
+        topics.setdefault(key.topic, {})[key.partition] = entry
 
     def _remove(self, key: OffsetKey) -> None:
         topics = self._by_group.get(key.group_id)
@@ -187,6 +196,22 @@ class OffsetTable:
             self._open_by_group[group_id] = left
         else:
             del self._open_by_group[group_id]
+
+
+def _to_row(topics: _Topics) -> Row:
+    return tuple(
+        (topic, partition, log_offset, committed[:-1], bytes(committed.topic_id))
+        for topic, partitions in topics.items()
+        for partition, (committed, log_offset) in partitions.items()
+    )
+
+
+def _from_row(_group_id: str, row: Row) -> _Topics:
+    topics: _Topics = {}
+    for topic, partition, log_offset, fields, topic_id in row:
+        committed = CommittedOffset._make((*fields, Uuid(topic_id)))
+        topics.setdefault(topic, {})[partition] = _Entry(committed, log_offset)
+    return topics
 
 
 def _is_expired(committed: CommittedOffset, group: Group, now_ms: int, retention_ms: int) -> bool:

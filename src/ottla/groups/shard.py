@@ -8,7 +8,7 @@ and then ``on_loaded`` gives the same offsets and stored groups.
 Share and streams groups have their own packages and commands: see ``share``, ``streams`` and ``kinds``.
 """
 
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Iterator
 from random import Random
 from typing import TYPE_CHECKING, assert_never, cast
 
@@ -62,6 +62,7 @@ from ottla.groups.records import (
 )
 from ottla.groups.settings import GroupSettings
 from ottla.model import Decision, Uuid
+from ottla.model.packed_dict import PackedDict
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
@@ -91,11 +92,11 @@ class GroupShard:
     def __init__(self, *, settings: GroupSettings, random: Random) -> None:
         self._settings = settings
         self._deadlines: Deadlines[DeadlineKey] = Deadlines()
-        self._classic: dict[str, ClassicGroup] = {}
+        self._classic: PackedDict[str, ClassicGroup] = PackedDict(ClassicGroup.to_row, ClassicGroup.from_row)
         self._kinds: dict[GroupKind, GroupsOfKind] = {}
         self._offsets = OffsetTable()
         self._membership = Membership(groups=self._classic, settings=settings, deadlines=self._deadlines, random=random)
-        self._consumer: dict[str, ConsumerGroup] = {}
+        self._consumer: PackedDict[str, ConsumerGroup] = PackedDict(ConsumerGroup.to_row, ConsumerGroup.from_row)
         self._context = ShardContext(settings=settings, random=random, find=self._group)
         self._consumers, self._classic_members = self._build_consumers()
         self._is_live = False
@@ -439,7 +440,7 @@ class GroupShard:
         return step.decision()
 
     def _expire(self, step: Step) -> ShardDecision:
-        """Delete expired offsets, and empty groups without offsets."""
+        """Delete expired offsets, and empty groups without offsets. Compress the other empty groups."""
         settings = self._settings
         self._deadlines.schedule(
             DeadlineKey(Purpose.EXPIRY), step.now_ms + settings.offsets_retention_check_interval_ms
@@ -450,7 +451,16 @@ class GroupShard:
             has_pending = isinstance(group, ClassicGroup) and bool(group.pending_join)
             if nothing_left and group.is_empty and group.kind is not GroupKind.SHARE and not has_pending:
                 step.records += group.tombstones()
+        self._pack_idle()
         return Decision(records=tuple(step.records), atomic=False)
+
+    def _pack_idle(self) -> None:
+        self._classic.pack(lambda _, group: group.is_idle)
+        self._consumer.pack(lambda _, group: group.is_idle)
+        in_use = {*self._classic.objects, *self._consumer.objects}
+        for of_kind in self._kinds.values():
+            in_use.update(group_id for group_id, group in of_kind.groups.items() if not group.is_empty)
+        self._offsets.pack(lambda group_id: group_id not in in_use)
 
     # -- the log
 
@@ -532,8 +542,11 @@ class GroupShard:
             raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"Group {group_id} not found.")
         return group
 
-    def _all_groups(self) -> list[Group]:
-        groups: dict[str, Group] = {**self._classic, **self._consumer}
-        for of_kind in self._kinds.values():
-            groups.update(of_kind.groups)
-        return list(groups.values())
+    def _all_groups(self) -> Iterator[Group]:
+        """Yield the groups for reading, one at a time. Of groups with the same id, ``_group`` returns the same one."""
+        others = {group_id: group for of_kind in self._kinds.values() for group_id, group in of_kind.groups.items()}
+        for group_id, classic in self._classic.items():
+            if group_id not in others and group_id not in self._consumer:
+                yield classic
+        yield from (group for group_id, group in self._consumer.items() if group_id not in others)
+        yield from others.values()

@@ -20,7 +20,9 @@ from collections.abc import Callable, Iterable, Sequence
 from typing import Final, NamedTuple
 
 from msgspec import Struct
+from msgspec.structs import astuple
 
+from ottla.model.packed_dict import PackedDict, Row
 from ottla.records.batch import (
     CONTROL_FLAG,
     NO_PRODUCER_EPOCH,
@@ -53,6 +55,8 @@ LATE_TRANSACTION_BUFFER_MS: Final = 5 * 60 * 1000
 PRODUCER_ID_EXPIRATION_MS_DEFAULT: Final = 86_400_000
 RETURN_MS: Final = 10 * 60 * 1000
 """How long a producer is kept after a load if only the timestamps of its records indicate that it has expired."""
+IDLE_MS: Final = 60_000
+"""A producer that has not appended for this long is kept compressed."""
 NO_COORDINATOR_EPOCH: Final = -1
 EPOCH_MAX: Final = 2**15 - 1
 _CLIENT: Final = Origin.CLIENT
@@ -145,6 +149,26 @@ class ProducerState:
         self.known_until_ms = NO_TIMESTAMP
         """Earliest time of expiry after a load, because a snapshot does not contain the time of the last append."""
 
+    def to_row(self) -> Row:
+        """Return the fields of a producer without an open transaction. Similar times compress best as differences."""
+        base = self.last_timestamp
+        batches = [(*astuple(batch)[:-1], batch.timestamp - base) for batch in self.batches]
+        times = (base, self.active_ms - base, self.known_until_ms)
+        return self.producer_epoch, self.coordinator_epoch, self.abridged, times, batches
+
+    @classmethod
+    def from_row(cls, producer_id: int, row: Row) -> "ProducerState":
+        state = cls(producer_id)
+        state.producer_epoch, state.coordinator_epoch, state.abridged, times, batches = row
+        base, active_after_ms, state.known_until_ms = times
+        state.last_timestamp = base
+        state.active_ms = base + active_after_ms
+        state.batches = [
+            RetainedBatch(first, last, last_offset, delta, base + after_ms)
+            for first, last, last_offset, delta, after_ms in batches
+        ]
+        return state
+
     @property
     def last_sequence(self) -> int:
         return self.batches[-1].last_sequence if self.batches else NO_SEQUENCE
@@ -173,7 +197,7 @@ class ProducerStateTable:
         self.expiration_ms = expiration_ms
         self.recall: Callable[[int, int], Sequence[BatchHeader]] = _nothing_recalled
         """Reads from the log the data batches of a producer id that are close below an offset, in order."""
-        self._producers: dict[int, ProducerState] = {}
+        self._producers: PackedDict[int, ProducerState] = PackedDict(ProducerState.to_row, ProducerState.from_row)
         self._ongoing: dict[int, int] = {}
         """Producer id by the first offset of each open transaction, in ascending order."""
         self._completed: dict[int, int] = {}
@@ -194,7 +218,7 @@ class ProducerStateTable:
 
     def has_open_transaction(self, producer_id: int, producer_epoch: int) -> bool:
         """Return True if the producer has records here that belong to an open transaction."""
-        state = self._producers.get(producer_id)
+        state = self._producers.objects.get(producer_id)
         return (
             state is not None and state.transaction_first_offset is not None and state.producer_epoch == producer_epoch
         )
@@ -236,7 +260,7 @@ class ProducerStateTable:
         Raises ``KafkaError``: INVALID_PRODUCER_EPOCH, OUT_OF_ORDER_SEQUENCE_NUMBER, INVALID_TXN_STATE. Only call it for
         batches with a producer id.
         """
-        state = self._producers.get(header.producer_id)
+        state = self._producers.objects.get(header.producer_id) or self._producers.get(header.producer_id)
         if state is None or origin is _REPLICATION:
             return None
         is_next = header.producer_epoch == state.producer_epoch and _follows(header.base_sequence, state.last_sequence)
@@ -298,7 +322,7 @@ class ProducerStateTable:
         attributes = header.attributes
         if producer_id < 0 or (marker is None and attributes & CONTROL_FLAG):
             return None
-        state = self._producers.get(producer_id)
+        state = self._producers.objects.get(producer_id) or self._producers.get(producer_id)
         if state is None:
             state = self._producers[producer_id] = ProducerState(producer_id)
         if state.producer_epoch != header.producer_epoch:
@@ -384,6 +408,12 @@ class ProducerStateTable:
         for producer_id in expired:
             del self._producers[producer_id]
         return expired
+
+    def pack_idle(self, now_ms: int) -> None:
+        """Compress the idle producers. Their duplicates are still detected."""
+        self._producers.pack(
+            lambda _, state: state.transaction_first_offset is None and now_ms - state.active_ms >= IDLE_MS
+        )
 
     def snapshot(self) -> list[ProducerSnapshotEntry]:
         """Return the content of a ``.snapshot`` file, which has only the last batch of each producer."""

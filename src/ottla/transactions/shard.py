@@ -10,9 +10,10 @@ Here the next command is decided on the state after that record, and its answer 
 """
 
 from collections.abc import Callable, Iterable
-from typing import TypeAlias
+from typing import Final, TypeAlias
 
 from ottla.model import Decision
+from ottla.model.packed_dict import PackedDict
 from ottla.records.batch import NO_PRODUCER_EPOCH, NO_PRODUCER_ID
 from ottla.transactions.commands import (
     AddPartitions,
@@ -40,6 +41,9 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 TransactionDecision: TypeAlias = Decision[TransactionRecord, object]
 
+IDLE_MS: Final = 60_000
+"""An id without a transaction for this long is kept compressed."""
+
 
 class TransactionShard:
     """The state of one coordinator partition. Commands are allowed after ``on_loaded``.
@@ -52,7 +56,7 @@ class TransactionShard:
     def __init__(self, *, settings: TransactionSettings, next_producer_id: Callable[[], int]) -> None:
         self._settings = settings
         self._next_producer_id = next_producer_id
-        self._transactions: dict[str, Transaction] = {}
+        self._transactions: PackedDict[str, Transaction] = PackedDict(Transaction.to_row, Transaction.from_row)
         self._open: dict[str, None] = {}
         self._next_abort_ms = 0
         self._next_expiry_ms = 0
@@ -123,13 +127,13 @@ class TransactionShard:
 
     def prepared(self) -> list[Transaction]:
         """Return the transactions whose markers may be missing."""
-        return [known for known in self._transactions.values() if known.state in PREPARED]
+        return [known for known in self._transactions.objects.values() if known.state in PREPARED]
 
     def describe(self, transactional_id: str) -> TransactionDecision:
         """Answer with a ``Transaction``."""
         if not transactional_id:
             raise KafkaError(ErrorCode.INVALID_REQUEST)
-        known = self._transactions.get(transactional_id)
+        known = self._transactions.peek(transactional_id)
         if known is None:
             raise KafkaError(ErrorCode.TRANSACTIONAL_ID_NOT_FOUND)
         return Decision(response=known)
@@ -159,6 +163,9 @@ class TransactionShard:
                 for known in self._transactions.values()
                 if known.state in IDLE and known.updated_ms <= oldest_ms
             ]
+        self._transactions.pack(
+            lambda _, known: known.state in IDLE and not known.partitions and now_ms - known.updated_ms >= IDLE_MS
+        )
         return Decision(records=tuple(records), atomic=False)
 
     def _abort_timed_out(self, now_ms: int) -> Iterable[TransactionRecord]:
@@ -178,7 +185,7 @@ class TransactionShard:
         transactional_id, value = record
         self._open.pop(transactional_id, None)
         if value is None or value.state is TransactionState.DEAD:
-            self._transactions.pop(transactional_id, None)
+            self._transactions.pop(transactional_id)
             return
         self._transactions[transactional_id] = value
         if value.state in OPEN:

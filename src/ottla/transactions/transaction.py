@@ -13,9 +13,10 @@ from enum import IntEnum
 from typing import Any, Final
 
 from msgspec import Struct
-from msgspec.structs import replace
+from msgspec.structs import astuple, replace
 
 from ottla.model import TopicPartition
+from ottla.model.packed_dict import Row
 from ottla.records.batch import NO_PRODUCER_EPOCH, NO_PRODUCER_ID
 
 EPOCH_MAX: Final = 2**15 - 1
@@ -95,6 +96,16 @@ class Transaction(Struct, frozen=True, kw_only=True):
     @property
     def commits(self) -> bool:
         return self.state in (TransactionState.PREPARE_COMMIT, TransactionState.COMPLETE_COMMIT)
+
+    def to_row(self) -> Row:
+        """Return the fields after the id, for a transaction without partitions."""
+        return tuple(int(field) if field is self.state else field for field in astuple(self)[1:])
+
+    @classmethod
+    def from_row(cls, transactional_id: str, row: Row) -> "Transaction":
+        fields: dict[str, Any] = dict(zip(cls.__struct_fields__, (transactional_id, *row), strict=True))
+        fields["state"] = TransactionState(fields["state"])
+        return cls(**fields)
 
     # -- changes of state --------------------------------------------------------------------------------------------
 

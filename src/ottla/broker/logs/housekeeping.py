@@ -1,4 +1,4 @@
-"""The periodic work of a broker: checkpoints, retention, forgetting idle producers and the positions of old batches,
+"""The periodic work of a broker: checkpoints, retention, expiring producers, releasing idle memory and files,
 closing overdue connections, removing followers that lag from the ISR.
 
 Each task runs in a loop of its own. A run that fails is logged and repeated at the next interval: a full disk must not
@@ -8,6 +8,7 @@ end retention, which makes room. Blocking work is done in threads.
 import asyncio
 from collections.abc import Awaitable, Callable
 from functools import partial
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from msgspec import Struct
@@ -29,7 +30,7 @@ log = get_logger(__name__)
 
 OVERDUE_CHECK_MS = 2_000
 PURGE_INTERVAL_MS = 5_000
-TAIL_INTERVAL_MS = 60_000
+RELEASE_INTERVAL_MS = 60_000
 TAIL_BATCHES_KEPT = 8
 FOREVER_MS = 2**63 - 1
 """Stands for "never", as in Kafka. It is the default of log.flush.scheduler.interval.ms."""
@@ -63,7 +64,7 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             ("retention", config.retention_check_interval_ms, self.retain),
             ("purge", PURGE_INTERVAL_MS, self.purge),
             ("producers", config.producer_id_expiration_check_interval_ms, self.expire_producers),
-            ("batch positions", TAIL_INTERVAL_MS, self.shorten_tails),
+            ("idle state", RELEASE_INTERVAL_MS, self.release_idle),
             ("connections", OVERDUE_CHECK_MS, self.drop_overdue),
             ("followers", max(1, self.lag_time_ms_max // 2), self.check_followers),
         ]
@@ -137,13 +138,17 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
                 # A coordinator ends its transactions sooner, so none knows this one. An administrator can end it.
                 log.warning("a transaction hangs", partition=partition.topic_partition)
 
-    async def shorten_tails(self) -> None:
-        """Forget the positions of batches that consumers at the end of a log have passed.
-
-        Only a busy partition needs many. A quiet one would gather 80 kB of them over days.
-        """
+    async def release_idle(self) -> None:
+        """Free the memory and the descriptors that a log has gathered, and gets back cheaply when it needs them."""
         async for partition in self.partitions.in_turns():
-            partition.log.active_segment.shorten_tail(TAIL_BATCHES_KEPT)
+            local = partition.log
+            # Only a busy partition needs the positions of many batches. A quiet one would gather 80 kB over days.
+            local.active_segment.shorten_tail(TAIL_BATCHES_KEPT)
+            local.producers.pack_idle(self.clock.now_ms())
+            for sealed, following in pairwise(local.segments):
+                # Until its flush a file stays open: a new descriptor might not report an earlier write error.
+                if following.base_offset <= local.recovery_point:
+                    sealed.release_files()
 
     async def check_followers(self) -> None:
         if self.jumps.happened_within(self.lag_time_ms_max):

@@ -13,6 +13,7 @@ from typing import Final
 
 from ottla.groups.commands import JoinedMember
 from ottla.groups.records import ClassicGroupRecord, GroupKind, ShardRecord, StoredGroup, StoredMember
+from ottla.model.packed_dict import Row
 from ottla.wire.errors import ErrorCode, KafkaError
 
 CONSUMER_PROTOCOL_TYPE: Final = "consumer"
@@ -37,6 +38,18 @@ _ENTERED_FROM: Final = {
     ClassicState.STABLE: frozenset({ClassicState.COMPLETING_REBALANCE}),
     ClassicState.DEAD: frozenset(ClassicState),
 }
+_IDLE_FIELDS: Final = (
+    "generation",
+    "initial_delay_left_ms",
+    "is_stored",
+    "leader_id",
+    "new_member_added",
+    "protocol",
+    "protocol_type",
+    "state_timestamp",
+    "subscribed_topics",
+)
+"""The plain fields in which a group without members can differ from a new one."""
 
 
 class ClassicMember:
@@ -204,6 +217,23 @@ class ClassicGroup:
                 ),
             ),
         )
+
+    @property
+    def is_idle(self) -> bool:
+        """Return True if the group has no member and expects none, so that ``to_row`` has all of its state."""
+        return self.is_empty and self.is_stored and not (self.members or self.pending_join or self.pending_sync)
+
+    def to_row(self) -> Row:
+        return self.previous_state.value, *(getattr(self, name) for name in _IDLE_FIELDS)
+
+    @classmethod
+    def from_row(cls, group_id: str, row: Row) -> "ClassicGroup":
+        group = cls(group_id, None)
+        previous_state, *fields = row
+        group.previous_state = ClassicState(previous_state)
+        for name, value in zip(_IDLE_FIELDS, fields, strict=True):
+            setattr(group, name, value)
+        return group
 
     # -- the interface of all groups (``groups.group.Group``)
 

@@ -25,6 +25,7 @@ from ottla.groups.deadlines import Deadlines
 from ottla.groups.group import Step
 from ottla.groups.records import ClassicGroupRecord, StoredGroup
 from ottla.groups.settings import GroupSettings
+from ottla.model.packed_dict import PackedDict
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -36,7 +37,7 @@ class Membership:
     def __init__(
         self,
         *,
-        groups: dict[str, ClassicGroup],
+        groups: PackedDict[str, ClassicGroup],
         settings: GroupSettings,
         deadlines: Deadlines[DeadlineKey],
         random: Random,
@@ -350,7 +351,7 @@ class Membership:
 
     def on_loaded(self, step: Step) -> None:
         """Start the sessions of all loaded members. A group above the present size limit rebalances to lose members."""
-        for group in list(self._groups.values()):
+        for group in list(self._groups.objects.values()):
             for member in group.members.values():
                 self._rebalance.extend_session(group, member, step.now_ms)
             if len(group.members) > self._settings.max_size:

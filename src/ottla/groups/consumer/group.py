@@ -34,6 +34,7 @@ from ottla.groups.consumer.subscriptions import Subscriptions
 from ottla.groups.group import PartitionCheck
 from ottla.groups.records import GroupKind, ShardRecord
 from ottla.model import Uuid
+from ottla.model.packed_dict import Row
 from ottla.wire.errors import ErrorCode, KafkaError
 
 FIRST_EPOCH: Final = 1
@@ -42,6 +43,15 @@ STATIC_LEAVE_EPOCH: Final = -2
 """The epoch of a static member that has left for a restart and keeps its partitions."""
 CONSUMER_PROTOCOL_TYPE: Final = "consumer"
 _NO_ASSIGNMENT: Final[Assignment] = {}
+_IDLE_FIELDS: Final = (
+    "_has_partition_metadata",
+    "assignment_epoch",
+    "assignment_timestamp_ms",
+    "checked_epoch",
+    "epoch",
+    "metadata_hash",
+)
+"""The fields in which a group without members can differ from a new one."""
 
 
 class ConsumerMember(Struct, frozen=True, kw_only=True):
@@ -108,6 +118,21 @@ class ConsumerGroup:
         self._partition_epochs: dict[Uuid, dict[int, int]] = {}
         self._target_owners: dict[Uuid, dict[int, str]] = {}
         self._has_partition_metadata = False
+
+    @property
+    def is_idle(self) -> bool:
+        """Return True if nothing is left of the group's members, so that ``to_row`` has all of its state."""
+        return not (self.members or self.targets or self.resolved or self._partition_epochs)
+
+    def to_row(self) -> Row:
+        return tuple(getattr(self, name) for name in _IDLE_FIELDS)
+
+    @classmethod
+    def from_row(cls, group_id: str, row: Row) -> "ConsumerGroup":
+        group = cls(group_id)
+        for name, value in zip(_IDLE_FIELDS, row, strict=True):
+            setattr(group, name, value)
+        return group
 
     # -- records of the log
 

@@ -30,6 +30,7 @@ from ottla.groups.consumer.regexes import RegexResolution
 from ottla.groups.group import Step
 from ottla.groups.heartbeats import fenced_epoch, owner_of, unreleased_instance
 from ottla.groups.records import GroupKind
+from ottla.model.packed_dict import PackedDict
 
 
 class ConsumerMembership:
@@ -40,7 +41,7 @@ class ConsumerMembership:
     def __init__(
         self,
         *,
-        groups: dict[str, ConsumerGroup],
+        groups: PackedDict[str, ConsumerGroup],
         context: ConsumerContext,
         rebalance: ConsumerRebalance,
         regexes: RegexResolution,
@@ -149,7 +150,7 @@ class ConsumerMembership:
 
     def on_loaded(self, step: Step) -> None:
         """Start the session of every member, and the time in which it must revoke partitions."""
-        for group in self._groups.values():
+        for group in self._groups.objects.values():
             for member in group.members.values():
                 self._context.extend_session(group.group_id, member.member_id, step.now_ms)
                 if _must_revoke(member) and not member.speaks_classic:
@@ -159,7 +160,7 @@ class ConsumerMembership:
     def on_topics_changed(self, names: Iterable[str]) -> None:
         """Make the groups of new, deleted or changed topics compare their metadata hash at the next heartbeat."""
         changed = tuple(names)
-        for group in self._groups.values():
+        for group in self._groups.objects.values():
             if any(name in group.subscriptions for name in changed):
                 group.checked_epoch = None
 

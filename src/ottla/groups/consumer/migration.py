@@ -33,6 +33,7 @@ from ottla.groups.consumer.records import (
 from ottla.groups.consumer.topics import group_hash
 from ottla.groups.group import Step
 from ottla.groups.records import GroupKind, ShardRecord
+from ottla.model.packed_dict import PackedDict
 from ottla.wire import DecodeError
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -46,8 +47,8 @@ class Migration:
         self,
         *,
         context: ConsumerContext,
-        consumer: dict[str, ConsumerGroup],
-        classic: dict[str, ClassicGroup],
+        consumer: PackedDict[str, ConsumerGroup],
+        classic: PackedDict[str, ClassicGroup],
         rebalance: Rebalance,
     ) -> None:
         self._context = context

@@ -1,8 +1,8 @@
 """One segment of a log: a ``.log`` file of record batches and the indexes into it.
 
 A segment is *active* or *sealed*. Batches are appended to the active segment, and its indexes grow. A sealed segment
-opens its files on first use. The active segment keeps the positions of its latest batches in memory, so that a consumer
-at the end of the log is served without a system call.
+opens its files on demand, until ``release_files``. The active segment keeps the positions of its latest batches in
+memory, so that a consumer at the end of the log is served without a system call.
 """
 
 import errno
@@ -305,14 +305,14 @@ class Segment:
         A batch must begin at ``position``. Only headers are read. Raises ``CorruptLogError`` if the bytes below
         ``size`` are not whole batches.
         """
-        fd = self.handle.fd
+        handle = self.handle  # This reference keeps the file open if the segment releases it between two batches.
         end = self.size
         window, window_at = b"", 0
         while position < end:
             at = position - window_at
             if at < 0 or at + BATCH_OVERHEAD > len(window):
                 window, window_at, at = (
-                    self._disk.read(fd, min(HEADER_READ_BYTES, end - position), position),
+                    self._disk.read(handle.fd, min(HEADER_READ_BYTES, end - position), position),
                     position,
                     0,
                 )
@@ -326,7 +326,8 @@ class Segment:
             position += size
 
     def read(self, position: int, size: int) -> bytes:
-        return self._disk.read(self.handle.fd, size, position)
+        handle = self.handle
+        return self._disk.read(handle.fd, size, position)
 
     def next_offset(self) -> int:
         """Return the offset after the last batch, or ``base_offset`` if the segment is empty."""
@@ -528,8 +529,14 @@ class Segment:
         self.moved(self.directory)
 
     def close(self) -> None:
-        """Close the files. A ``FileRegion`` that has not been released keeps the ``.log`` file open."""
         self.closed = True
+        self.release_files()
+
+    def release_files(self) -> None:
+        """Close the files of a sealed segment until their next use.
+
+        A ``FileRegion`` that has not been released keeps the ``.log`` file open.
+        """
         self._handle = None
         self.offset_index.file.close()
         self.time_index.file.close()

@@ -5,7 +5,6 @@ Each entry has 34 bytes: the version (i16, always 0), and producer id, first off
 """
 
 from bisect import bisect_left
-from operator import attrgetter
 from struct import Struct
 from typing import Final, NamedTuple
 
@@ -25,30 +24,29 @@ class AbortedTransaction(NamedTuple):
 
 
 class TransactionIndex:
-    """The aborted transactions of one segment. They are few, so all are kept in memory after the first use."""
+    """The aborted transactions of one segment. After the first use they are kept in memory, as in the file."""
 
-    __slots__ = ("_disk", "_entries", "path")
+    __slots__ = ("_data", "_disk", "path")
 
     def __init__(self, disk: Disk, path: str) -> None:
         self._disk = disk
-        self._entries: list[AbortedTransaction] | None = None
+        self._data: bytearray | None = None
         self.path = path
 
     def entries(self) -> list[AbortedTransaction]:
         """Return all entries. Raises ``ValueError`` if the file has a wrong length or an unknown version."""
-        if self._entries is None:
-            self._entries = self._read() if self._disk.exists(self.path) else []
-        return self._entries
+        return [AbortedTransaction(*fields) for _, *fields in ENTRY.iter_unpack(self._load())]
 
     def append(self, aborted: AbortedTransaction) -> None:
         """Add an entry and write it to the file at once. Raises ``OSError``."""
-        entries = self.entries()
+        data = self._load()
+        entry = ENTRY.pack(VERSION, *aborted)
         fd = self._disk.open(self.path, create=True)
         try:
-            self._disk.write(fd, ENTRY.pack(VERSION, *aborted), len(entries) * ENTRY.size)
+            self._disk.write(fd, entry, len(data))
         finally:
             self._disk.close(fd)
-        entries.append(aborted)
+        data += entry
 
     def collect(self, start: int, upper: int) -> tuple[list[AbortedTransaction], bool]:
         """Return the transactions with records in ``[start, upper)``.
@@ -56,9 +54,9 @@ class TransactionIndex:
         The second value is True if later segments cannot have more of them.
         """
         matching = []
-        entries = self.entries()
-        for index in range(bisect_left(entries, start, key=attrgetter("last_offset")), len(entries)):
-            aborted = entries[index]
+        data = self._load()
+        for position in range(self._position_of(start), len(data), ENTRY.size):
+            aborted = _entry_at(data, position)
             if aborted.first_offset < upper:
                 matching.append(aborted)
             if aborted.last_stable_offset >= upper:
@@ -67,31 +65,45 @@ class TransactionIndex:
 
     def truncate_to(self, offset: int) -> None:
         """Remove the transactions whose marker is at ``offset`` or above."""
-        kept = [aborted for aborted in self.entries() if aborted.last_offset < offset]
-        if len(kept) == len(self.entries()):
+        data = self._load()
+        size = self._position_of(offset)
+        if size == len(data):
             return
         fd = self._disk.open(self.path, create=True)
         try:
-            self._disk.truncate(fd, len(kept) * ENTRY.size)
+            self._disk.truncate(fd, size)
         finally:
             self._disk.close(fd)
-        self._entries = kept
+        del data[size:]
 
     def reset(self) -> None:
         """Remove all entries and the file."""
         self._disk.unlink_if_exists(self.path)
-        self._entries = []
+        self._data = bytearray()
 
     def close(self) -> None:
-        self._entries = None
+        self._data = None
 
-    def _read(self) -> list[AbortedTransaction]:
+    def _position_of(self, offset: int) -> int:
+        """Return the position of the first entry whose marker is at ``offset`` or above."""
+        data = self._load()
+        positions = range(0, len(data), ENTRY.size)
+        return bisect_left(positions, offset, key=lambda position: _entry_at(data, position).last_offset) * ENTRY.size
+
+    def _load(self) -> bytearray:
+        if self._data is None:
+            self._data = self._read() if self._disk.exists(self.path) else bytearray()
+        return self._data
+
+    def _read(self) -> bytearray:
         data = self._disk.read_file(self.path)
         if len(data) % ENTRY.size:
             raise ValueError(f"{self.path}: {len(data)} bytes are not whole entries of {ENTRY.size}")
-        entries = []
-        for version, *fields in ENTRY.iter_unpack(data):
+        for version, *_ in ENTRY.iter_unpack(data):
             if version != VERSION:
                 raise ValueError(f"{self.path}: unknown entry version {version}")
-            entries.append(AbortedTransaction(*fields))
-        return entries
+        return bytearray(data)
+
+
+def _entry_at(data: bytearray, position: int) -> AbortedTransaction:
+    return AbortedTransaction._make(ENTRY.unpack_from(data, position)[1:])

@@ -9,6 +9,7 @@ from ottla.config.broker import BrokerConfig
 from ottla.records.validate import Origin
 from ottla.replication.durability import FlushPolicy
 from ottla.runtime.clock import ClockJumps
+from ottla.storage.segments.file_region import FileRegion
 
 
 def housekeeping(bench, flushed):
@@ -56,10 +57,32 @@ def test_a_quiet_partition_forgets_the_positions_of_old_batches_and_still_finds_
         for _ in range(3):
             for _ in range(20):
                 partition.append(make_batch(b"a"), origin=Origin.CLIENT, required_acks=1, now_ms=bench.clock.now_ms())
-            await housekeeping(bench, []).shorten_tails()
+            await housekeeping(bench, []).release_idle()
             assert len(segment._tail_positions) == TAIL_BATCHES_KEPT
             stored = [position for position, _ in segment.headers()]
             assert [segment.locate(offset).position for offset in range(partition.log.log_end_offset)] == stored
+
+    asyncio.run(main())
+
+
+def test_flushed_segments_close_their_files_and_stay_readable(make_bench, one_led, make_batch):
+    async def main():
+        bench = make_bench(FlushPolicy.NEVER)
+        bench.publish(orders=[one_led()])
+        partition = bench.partitions.get("orders", 0)
+        log = partition.log
+        for number in range(3):
+            partition.append(make_batch(b"a"), origin=Origin.CLIENT, required_acks=1, now_ms=bench.clock.now_ms())
+            log.roll(bench.clock.now_ms())
+            if number == 1:
+                log.flush()
+        first = log.segments[0]
+        stored = first.read(0, first.size)
+        being_sent = FileRegion(first.handle, 0, first.size, 0)
+        await housekeeping(bench, []).release_idle()
+        assert [segment.open_handle is None for segment in log.segments] == [True, True, False, False]
+        assert being_sent.pread() == stored
+        assert first.read(first.locate(0).position, first.size) == stored
 
     asyncio.run(main())
 
