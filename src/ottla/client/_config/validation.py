@@ -303,5 +303,8 @@ _RULES: Final[Mapping[str, Rule]] = {
     "group_config": _or_none(_group_config),
     "handler": _function,
     "concurrency": _COUNT,
+    "max_attempts": _or_none(_COUNT),
+    "time_limit_ms": _or_none(_DURATION),
     "stop_timeout_ms": _number(0, inf),
+    "dead_letter_topic": _or_none(_name),
 }

@@ -13,7 +13,6 @@ from ottla.client._config.validation import check_share_consumer_options, check_
 from ottla.client._consumer.decode import record_maker
 from ottla.client._errors import ClientClosedError
 from ottla.client._serde import Deserializer, KeyT, ValueT, deserialize_function
-from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.ledger import AckType
@@ -21,7 +20,7 @@ from ottla.client._share.membership import ShareMembership
 from ottla.client._share.preparation import OFFSET_RESET, configure_group, require_support, warn_of_default_start
 from ottla.client._share.records import AcknowledgeType, ShareRecord
 from ottla.client._share.requests import ShareSettings
-from ottla.client._share.worker import Worker
+from ottla.client._share.worker import Worker, WorkerOptions
 from ottla.model import TopicPartition, Uuid
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -190,30 +189,43 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         handler: Callable[[ShareRecord[KeyT, ValueT]], Awaitable[object]],
         *,
         concurrency: int = 10,
+        max_attempts: int | None = None,
         retry_backoff_ms: float = 1000,
+        retry_backoff_max_ms: float = 3_600_000,
+        time_limit_ms: float | None = None,
         stop_timeout_ms: float = 30_000,
+        dead_letter_topic: str | None = None,
     ) -> None:
         """Call ``handler`` for each record, up to ``concurrency`` at a time, until ``stop``.
 
-        If the handler returns, the record is accepted. ``RejectRecord`` rejects it. Any other exception is logged, and
-        the record is released after ``retry_backoff_ms``. Its lock is renewed meanwhile. Records are acquired only for
-        free slots, whatever ``acquire_mode`` and ``max_poll_records`` are.
+        If the handler returns, the job is accepted. ``RejectRecord`` gives it up. After any other exception it is
+        retried, without occupying a slot: the backoff doubles from ``retry_backoff_ms`` to ``retry_backoff_max_ms``.
+        A job that is given up is logged, and written to ``dead_letter_topic`` with its error.
 
-        After ``stop``, Ctrl-C or an error of the consumer, running handlers have ``stop_timeout_ms`` to finish. Then
-        their records are released.
+        A job has as many attempts as the group's ``share.delivery.count.limit``, five by default. A failure counts
+        only if other jobs succeed meanwhile. While all jobs fail, the worker backs off and probes. If you set
+        ``max_attempts`` or the group's limit, a job that fails alone uses its attempts too. A job that may have
+        crashed a worker runs alone.
+
+        A handler is cancelled after ``time_limit_ms``, which is a failure. After ``stop``, Ctrl-C or an error of the
+        consumer it is cancelled after ``stop_timeout_ms``, which is not. A thread cannot be cancelled: it is logged,
+        its job stays locked until it ends, and a stop waits for it.
+
+        Records are acquired only for free slots, whatever ``acquire_mode`` and ``max_poll_records`` are.
         """
         check_worker_options(locals())
         require_support(self._cluster, record_limit=True)
+        options = WorkerOptions(
+            concurrency=concurrency,
+            max_attempts=max_attempts,
+            retry_backoff_ms=retry_backoff_ms,
+            retry_backoff_max_ms=retry_backoff_max_ms,
+            time_limit_ms=time_limit_ms,
+            stop_timeout_ms=stop_timeout_ms,
+            dead_letter_topic=dead_letter_topic,
+        )
         with self._only_reader():
-            worker = Worker(
-                self._fetcher,
-                self._deliveries,
-                handler,
-                stopping=self._stopping,
-                retry_backoff_seconds=retry_backoff_ms / 1000,
-            )
-            async with DelayedJobs(self._fetcher):
-                await worker.run(concurrency, stop_timeout_ms / 1000)
+            await Worker(self._fetcher, self._deliveries, handler, options, stopping=self._stopping).run()
 
     def stop(self) -> None:
         """Make the current or next ``run`` take no more records, and return when its handlers have finished."""
@@ -292,7 +304,7 @@ class ShareConsumer(Generic[KeyT, ValueT]):
                 self._yielded_at = now()
             try:
                 timed_out = False
-                while not (records := self._deliveries.take(count, auto_renew=False)) and not timed_out:
+                while not (records := self._deliveries.take(count)) and not timed_out:
                     fetcher.want(demand)
                     await fetcher.wait_changed(deadline - now())
                     timed_out = now() >= deadline

@@ -24,8 +24,9 @@ class Deliveries:
         self._handed_out: dict[int, tuple[Lock, ShareRecord]] = {}
         """By the identity of the record, because two deliveries of one offset can be equal."""
         self._fetching_schema: asyncio.Future[None] | None = None
+        self._asking_registry = asyncio.Lock()
 
-    def take(self, count: int, *, auto_renew: bool) -> list[ShareRecord]:
+    def take(self, count: int) -> list[ShareRecord]:
         """Return up to ``count`` buffered records. An error is raised only if no record precedes it.
 
         The record of a ``DeserializationError`` is released. That of a ``SchemaUnavailableError`` stays in the buffer.
@@ -48,10 +49,34 @@ class Deliveries:
                 self._handle_unreadable(lock, error)
                 continue
             fetcher.buffer.popleft()
-            lock.auto_renew = auto_renew
-            self._handed_out[id(record)] = (lock, record)
+            lock.auto_renew = False
+            self.hand_out(lock, record)
             records.append(record)
         return records
+
+    async def read(self, raw: ShareRecord) -> ShareRecord:
+        """Return a record deserialized. Raises ``DeserializationError`` and ``SchemaUnavailableError``."""
+        if self._make is ConsumerRecord:
+            return raw
+        while True:
+            try:
+                return self._deserialized(raw)
+            except SchemaUnavailableError as error:
+                if error.fetch is None:
+                    raise
+                # The request under way is probably for the same schema, so read the record again after it.
+                is_asking = self._asking_registry.locked()
+                async with self._asking_registry:
+                    if not is_asking:
+                        await asyncio.get_running_loop().run_in_executor(None, error.fetch)
+
+    def hand_out(self, lock: Lock, record: ShareRecord) -> None:
+        """Let the program acknowledge a record."""
+        self._handed_out[id(record)] = (lock, record)
+
+    def take_back(self, record: ShareRecord) -> bool:
+        """Undo ``hand_out``, and keep the lock. Return False if the program has acknowledged the record."""
+        return self._handed_out.pop(id(record), None) is not None
 
     def acknowledge(self, record: ShareRecord, type_: AckType) -> bool:
         """Acknowledge a record. Return False if it does not await an acknowledgement."""

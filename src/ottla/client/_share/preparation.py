@@ -15,6 +15,7 @@ from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import Retries
 from ottla.client._errors import AuthorizationError, error_of
+from ottla.client._share.jobs import Limits
 from ottla.client._share.membership import NO_SHARE_GROUPS
 from ottla.client._share.requests import RENEW_VERSION, ShareSettings
 from ottla.settings.values import normalized
@@ -23,8 +24,9 @@ from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.describe_configs_request import DescribeConfigsRequest, DescribeConfigsResource
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
+DELIVERY_LIMIT: Final = "share.delivery.count.limit"
 ADVICE_SECONDS: Final = 10.0
-"""How long the start may wait for requests that only serve a warning."""
+"""How long the start may wait for requests that it can do without."""
 
 
 def require_support(cluster: Cluster, *, record_limit: bool) -> None:
@@ -74,6 +76,23 @@ async def _brokers_have(cluster: Cluster, group_id: str, wanted: Mapping[str, st
     return bool(reported) and all(
         form(values.get(name)) == form(value) for values in reported for name, value in wanted.items()
     )
+
+
+async def read_limits(cluster: Cluster, settings: ShareSettings, *, known: Limits) -> Limits:
+    """Return the limits that follow from the group's delivery limit; ``known`` if that cannot be read."""
+    resource = ConfigResource("group", settings.group_id)
+    try:
+        async with asyncio.timeout(ADVICE_SECONDS):
+            described = await describe_configs(cluster, [resource], names=[DELIVERY_LIMIT], documentation=False)
+        values = only(described, resource)
+    except (TimeoutError, ConnectionError, KafkaError) as error:
+        logger.debug("share group %s: cannot read its delivery limit: %s", settings.group_id, error)
+        return known
+    for value in values:
+        if value.name == DELIVERY_LIMIT and value.value is not None:
+            limit = int(value.value)
+            return Limits(attempts=limit, deliveries=limit, is_explicit=value.source_name == "group")
+    return known
 
 
 async def warn_of_default_start(cluster: Cluster, settings: ShareSettings) -> None:

@@ -15,7 +15,7 @@ class ShareRecord(ConsumerRecord[RecordKeyT, RecordValueT], frozen=True, gc=Fals
     """One delivery of a record to a member of a share group."""
 
     delivery_count: int = 1
-    """How often the group has acquired the record, this delivery included."""
+    """How often the group has acquired the record, this delivery included. In ``run``, each retry counts too."""
     retry: Retry | None = None
     """For a stored retry, what has happened to the job before it was stored."""
 

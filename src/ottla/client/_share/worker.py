@@ -1,134 +1,389 @@
-"""Runs a handler for each record of a share group, and acknowledges the record by the way the handler ends.
+"""Carries out the plans of ``schedule``: acquires records, calls the handler, stores retries, and gives jobs up.
 
-The worker acquires one record for each free slot and no more. A record is accepted only after its handler has returned.
+Invariants:
+- A job is accepted only after its handler has returned, or a retry or a dead letter of it has been stored.
+- A job's lock is renewed until its handler has really ended. Cancelling the handler does not end the lock.
 """
 
 import asyncio
 import inspect
-from collections import deque
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Collection, Coroutine
+from contextlib import suppress
 from math import inf
-from typing import Final
+from typing import Any, Final
 
-from ottla.client._cluster.outage_log import logger
+from msgspec import Struct
+from msgspec.structs import replace
+
 from ottla.client._consumer.decode import DeserializationError, SchemaUnavailableError
+from ottla.client._errors import KafkaTimeoutError
+from ottla.client._share.dead_letters import DeadLetters
+from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
+from ottla.client._share.evidence import Blame
 from ottla.client._share.fetcher import ShareFetcher
-from ottla.client._share.ledger import AckType
+from ottla.client._share.jobs import Job, Limits, Origin
+from ottla.client._share.ledger import AckType, Lock
+from ottla.client._share.preparation import read_limits
 from ottla.client._share.records import RejectRecord, ShareRecord
-from ottla.runtime.futures import wait_for
+from ottla.client._share.schedule import Handover, Schedule
+from ottla.client._share.worker_log import WorkerLog
 from ottla.runtime.supervisor import Supervisor
 
-REGISTRY_BACKOFF_SECONDS: Final = 1.0
+CANCEL_SECONDS: Final = 1.0
+"""How long a cancelled handler may take to end before it is reported."""
+HANDOVER_SECONDS: Final = 15.0
+"""How long a stop waits for retries and dead letters to be stored."""
+LIMITS_SECONDS: Final = 5.0
+"""The group's delivery limit is read again after a failure, if it is this old."""
+
+
+class WorkerOptions(Struct, frozen=True, kw_only=True):
+    """The arguments of ``ShareConsumer.run``, which describes them."""
+
+    concurrency: int
+    max_attempts: int | None
+    retry_backoff_ms: float
+    retry_backoff_max_ms: float
+    time_limit_ms: float | None
+    stop_timeout_ms: float
+    dead_letter_topic: str | None
 
 
 class Worker:
-    """One call of ``ShareConsumer.run``, which describes the arguments."""
+    """One call of ``ShareConsumer.run``."""
 
     def __init__(
         self,
         fetcher: ShareFetcher,
         deliveries: Deliveries,
         handler: Callable[[ShareRecord], Awaitable[object]],
+        options: WorkerOptions,
         *,
         stopping: asyncio.Event,
-        retry_backoff_seconds: float,
     ) -> None:
         self._fetcher = fetcher
         self._deliveries = deliveries
         self._handler = handler
+        self._options = options
         self._stopping = stopping
-        self._retry_backoff_seconds = retry_backoff_seconds
-        self._group_id = fetcher.settings.group_id
-        self._supervisor = Supervisor()
-        self._running: dict[asyncio.Task[None], ShareRecord] = {}
-        self._paused_slots: deque[float] = deque()
-        """When the backoff ends, for each slot whose record could not be deserialized."""
+        self._loop = asyncio.get_running_loop()
+        self._delayed = DelayedJobs(fetcher)
+        self._dead_letters = DeadLetters(fetcher.cluster, fetcher.settings, options.dead_letter_topic)
+        self._log = WorkerLog(fetcher.settings.group_id)
+        self._schedule = Schedule(
+            Limits(),
+            concurrency=options.concurrency,
+            backoff_seconds=options.retry_backoff_ms / 1000,
+            backoff_seconds_max=options.retry_backoff_max_ms / 1000,
+            rng=fetcher.cluster.rng,
+        )
+        # Not a task group, which would cancel the handlers at once when ``run`` is cancelled.
+        self._supervisor = Supervisor(log_failure=False)
+        self._supervisor.failure.add_done_callback(self._fail)
+        self._held: dict[Origin, Job] = {}
+        """The jobs that are running or may run again."""
+        self._handlers: dict[asyncio.Task[None], Job] = {}
+        self._handovers: set[asyncio.Task[None]] = set()
+        """The tasks that store retries and dead letters."""
+        self._last_errors: dict[Job, BaseException] = {}
+        """Of the jobs that are about to be given up."""
+        self._limits_read_at = -inf
+        self._is_interrupting = False
 
-    async def run(self, concurrency: int, stop_seconds: float) -> None:
+    async def run(self) -> None:
         """Handle records until ``stopping`` is set, the task is cancelled, or the consumer fails."""
         fetcher = self._fetcher
         record_limit, fetcher.record_limit = fetcher.record_limit, True
         fetcher.active_at = inf
         try:
-            while not self._stopping.is_set():
-                await self._fill_slots(concurrency)
+            await self._dead_letters.prepare()
+            await self._read_limits()
+            async with self._delayed:
+                try:
+                    await self._work()
+                finally:
+                    await self._drain()
         finally:
-            fetcher.want(0)
-            self._stopping.set()
-            try:
-                await self._drain(stop_seconds)
-            finally:
-                self._stopping.clear()
-                fetcher.record_limit = record_limit
-                fetcher.active_at = -inf
+            self._stopping.clear()
+            fetcher.record_limit = record_limit
+            fetcher.active_at = -inf
+            await self._dead_letters.close()
         await fetcher.flush()
 
-    async def _fill_slots(self, concurrency: int) -> None:
-        now = asyncio.get_running_loop().time()
-        paused = self._paused_slots
-        while paused and paused[0] <= now:
-            paused.popleft()
-        free = concurrency - len(self._running) - len(paused)
-        try:
-            records = self._deliveries.take(free, auto_renew=True)
-        except DeserializationError as error:
-            logger.error("share group %s: %s; the record is released", self._group_id, error.message)
-            paused.append(now + self._retry_backoff_seconds)
-            return
-        except SchemaUnavailableError as error:
-            if getattr(error.__cause__, "fatal", False):
-                raise
-            logger.warning("share group %s: %s; trying again", self._group_id, error.message)
-            await wait_for(self._stopping, REGISTRY_BACKOFF_SECONDS)
-            return
-        for record in records:
-            # Not in a task group, which would cancel the handlers at once when ``run`` is cancelled.
-            task = self._supervisor.spawn(self._handle(record), name="share handler")
-            task.add_done_callback(self._finished)
-            self._running[task] = record
-        if not records:
-            self._fetcher.want(free)
-            await self._fetcher.wait_changed(paused[0] - now if paused else inf)
+    async def _work(self) -> None:
+        fetcher = self._fetcher
+        while not self._stopping.is_set():
+            fetcher.raise_errors()
+            while fetcher.buffer:
+                self._admit(*fetcher.buffer.popleft())
+            await fetcher.wait_changed(self._step())
 
-    async def _handle(self, record: ShareRecord) -> None:
-        try:
-            work: object = self._handler(record)
-            if not inspect.isawaitable(work):
-                advice = "define it with `async def`, or use ottla.client.sync.ShareConsumer"
-                self._fetcher.fail(TypeError(f"the handler must return an awaitable: {advice}"))
-                return
-            await work
-        except RejectRecord as reason:
-            logger.warning("share group %s: rejected %s: %s", self._group_id, _described(record), reason)
-            self._deliveries.acknowledge(record, AckType.REJECT)
-        except (Exception, asyncio.CancelledError) as error:
-            # Before a stop, a cancellation comes from something that the handler has awaited.
-            if isinstance(error, asyncio.CancelledError) and self._stopping.is_set():
-                raise
-            logger.exception("share group %s: the handler failed for %s", self._group_id, _described(record))
-            # The broker redelivers at once. Without a pause, a short outage would use up the attempts of all records.
-            await wait_for(self._stopping, self._retry_backoff_seconds)
+    def _admit(self, lock: Lock, record: ShareRecord) -> None:
+        if self._fetcher.is_lost(lock):
+            return
+        job = Job.delivered(lock, record, self._loop.time())
+        earlier = self._held.get(job.origin)
+        if earlier is not None and earlier.lock.is_replaced_by(lock) and self._take_back(earlier):
+            # This worker has outlived the lock, so the job has not crashed it, and must not start a second time.
+            if earlier.handed_out is not None:
+                self._deliveries.hand_out(lock, earlier.handed_out)
+            self._schedule.relock(earlier, lock, record)
         else:
-            self._deliveries.acknowledge(record, AckType.ACCEPT)
+            self._held[job.origin] = job
+            self._schedule.admit(job, job.acquired_at)
 
-    def _finished(self, task: asyncio.Task[None]) -> None:
-        """Free the slot, and release the record unless it was acknowledged."""
-        self._deliveries.acknowledge(self._running.pop(task), AckType.RELEASE)
+    def _step(self) -> float:
+        """Carry out the next plan. Return the seconds until another one is due."""
+        now = self._loop.time()
+        plan = self._schedule.plan(now)
+        for job in plan.start:
+            task = self._supervisor.spawn(self._try(job), name="share handler")
+            task.add_done_callback(self._try_ended)
+            self._handlers[task] = job
+        for handover in plan.store:
+            self._hand_over(handover.job, self._store(handover))
+        for job in plan.give_up:
+            self._hand_over(job, self._give_up(job, self._last_errors.pop(job, None)))
+        for job in plan.put_back:
+            # Ottla does not count the delivery of a record that is still unacknowledged when the consumer closes.
+            self._fetcher.buffer.append((job.lock, job.record))
+        self._log.outage(self._schedule.is_probing, now)
+        self._fetcher.want(plan.demand)
+        return plan.wake_at - now
+
+    # One try
+
+    async def _try(self, job: Job) -> None:
+        is_suspect = job.crashes > 0
+        if is_suspect:
+            self._log.suspect(job, self._schedule.limits)
+            # The jobs before it would be delivered again if it crashed the worker before they are confirmed.
+            await self._flush()
+        if self._fetcher.is_lost(job.lock):
+            self._remove(job)
+            return
+        try:
+            record = await self._deliveries.read(job.record)
+        except (DeserializationError, SchemaUnavailableError) as error:
+            self._unreadable(job, error)
+            return
+        job.tries += 1
+        if record.delivery_count != job.tries:
+            record = replace(record, delivery_count=job.tries)
+        job.handed_out = record
+        self._deliveries.hand_out(job.lock, record)
+        try:
+            await self._call(job, record)
+        except (Exception, asyncio.CancelledError) as error:
+            self._raised(job, error)
+            return
+        is_accepted = self._deliveries.acknowledge(record, AckType.ACCEPT)
+        self._forget(job)
+        if is_suspect:
+            await self._flush()
+        if is_accepted:
+            self._schedule.succeeded(job, self._loop.time())
+        else:
+            self._schedule.remove(job)
+
+    async def _call(self, job: Job, record: ShareRecord) -> None:
+        work: object = self._handler(record)
+        if not inspect.isawaitable(work):
+            advice = "define it with `async def`, or use ottla.client.sync.ShareConsumer"
+            self._fetcher.fail(TypeError(f"the handler must return an awaitable: {advice}"))
+            self._deliveries.acknowledge(record, AckType.RELEASE)
+        elif self._options.time_limit_ms is None:
+            await work
+        else:
+            await self._within_time_limit(job, work, self._options.time_limit_ms)
+
+    async def _within_time_limit(self, job: Job, work: Awaitable[object], limit_ms: float) -> None:
+        watch = self._loop.call_later(limit_ms / 1000 + CANCEL_SECONDS, self._overran, job)
+        timeout = asyncio.timeout(limit_ms / 1000)
+        try:
+            async with timeout:
+                await work
+        except TimeoutError as error:
+            if not timeout.expired():
+                raise
+            raise TimeoutError(f"the handler exceeded time_limit_ms={limit_ms:.10g}") from error.__cause__
+        finally:
+            watch.cancel()
+
+    def _overran(self, job: Job) -> None:
+        has_spare_slot = self._schedule.overran(job)
+        self._log.overran(job, has_spare_slot=has_spare_slot)
         self._fetcher.notify()
 
-    async def _drain(self, seconds: float) -> None:
-        """Wait for the running handlers, and cancel those that take longer."""
+    def _raised(self, job: Job, error: BaseException) -> None:
+        is_acknowledged = not self._take_back(job)
+        job.handed_out = None
+        # Before that, a cancellation comes from something that the handler has awaited.
+        is_interrupted = self._is_interrupting and isinstance(error, asyncio.CancelledError)
+        if is_acknowledged:
+            if not is_interrupted:
+                self._log.failed_after_acknowledging(job, error)
+            self._remove(job)
+        elif is_interrupted:
+            self._log.interrupted(job)
+            self._schedule.interrupted(job, self._loop.time())
+        elif isinstance(error, RejectRecord):
+            self._reject(job, error)
+        else:
+            self._failed(job, error, Blame.UNKNOWN)
+
+    def _unreadable(self, job: Job, error: DeserializationError | SchemaUnavailableError) -> None:
+        cause = error.__cause__
+        if isinstance(error, SchemaUnavailableError):
+            if getattr(cause, "fatal", False):
+                self._fetcher.fail(error)
+            self._failed(job, error, Blame.DEPENDENCY)
+            return
+        job.tries += 1
+        if isinstance(cause, RejectRecord):
+            self._reject(job, cause)
+        else:
+            # The deserializers of other libraries report an unreachable registry with their own exceptions.
+            self._failed(job, error, Blame.UNKNOWN if _involves_io(error) else Blame.JOB)
+
+    def _failed(self, job: Job, error: BaseException, blame: Blame) -> None:
+        now = self._loop.time()
+        is_first = not job.has_failed
+        verdict = self._schedule.failed(job, now, blame)
+        limits = self._schedule.limits
+        if job.is_exhausted(limits):
+            self._last_errors[job] = error
+        self._log.failed(job, error, verdict, limits, now=now, is_first=is_first)
+        if now - self._limits_read_at > LIMITS_SECONDS:
+            self._limits_read_at = now
+            self._supervisor.spawn(self._read_limits(), name="share limits")
+
+    def _reject(self, job: Job, reason: RejectRecord) -> None:
+        job.attempts += 1
+        self._schedule.remove(job)
+        self._hand_over(job, self._give_up(job, reason))
+
+    def _try_ended(self, task: asyncio.Task[None]) -> None:
+        job = self._handlers.pop(task)
+        if task.cancelled() and job.handed_out is None:
+            self._schedule.interrupted(job, self._loop.time())
+        elif task.cancelled():
+            # The handler has returned, and only the confirmation was awaited.
+            self._remove(job)
+        elif task.exception() is not None and self._schedule.is_running(job):
+            # An exception such as SystemExit ends the worker, so it counts as a crash.
+            if self._take_back(job):
+                self._fetcher.acknowledge(job.lock, AckType.RELEASE)
+            self._remove(job)
+        self._fetcher.notify()
+
+    def _take_back(self, job: Job) -> bool:
+        """Return False if the job's handler has acknowledged it."""
+        return job.handed_out is None or self._deliveries.take_back(job.handed_out)
+
+    def _remove(self, job: Job) -> None:
+        self._forget(job)
+        self._schedule.remove(job)
+
+    def _forget(self, job: Job) -> None:
+        if self._held.get(job.origin) is job:
+            del self._held[job.origin]
+
+    # Retries and dead letters
+
+    def _hand_over(self, job: Job, work: Coroutine[Any, Any, None]) -> None:
+        self._forget(job)
+        task = self._supervisor.spawn(work, name="share handover")
+        task.add_done_callback(self._handover_ended)
+        self._handovers.add(task)
+
+    async def _store(self, handover: Handover) -> None:
+        job = handover.job
+        if self._fetcher.is_lost(job.lock):
+            self._schedule.stored(job)
+            return
+        is_stored = await self._delayed.store_retry(
+            job.record,
+            delay_ms=handover.delay_seconds * 1000,
+            attempts=handover.attempts,
+            tries=job.tries,
+            crashes=handover.crashes,
+        )
+        if is_stored:
+            self._fetcher.acknowledge(job.lock, AckType.ACCEPT)
+            if job.must_be_stored:
+                await self._flush()
+            self._schedule.stored(job)
+        else:
+            self._held.setdefault(job.origin, job)
+            self._schedule.not_stored(job, self._loop.time())
+
+    async def _give_up(self, job: Job, error: BaseException | None) -> None:
+        if error is None:
+            error = RuntimeError(f"the job has crashed its worker: its lock was lost {job.crashes} times")
+        attempts = job.attempts + job.crashes
+        self._fetcher.acknowledge(
+            job.lock, await self._dead_letters.give_up(job.record, attempts=attempts, error=error)
+        )
+
+    def _handover_ended(self, task: asyncio.Task[None]) -> None:
+        self._handovers.remove(task)
+        self._fetcher.notify()
+
+    async def _read_limits(self) -> None:
+        self._limits_read_at = self._loop.time()
+        fetcher = self._fetcher
+        limits = await read_limits(fetcher.cluster, fetcher.settings, known=self._schedule.limits)
+        if self._options.max_attempts is not None:
+            limits = replace(limits, attempts=self._options.max_attempts, is_explicit=True)
+        self._schedule.limits = limits
+
+    async def _flush(self) -> None:
+        with suppress(KafkaTimeoutError):
+            await self._fetcher.flush()
+
+    def _fail(self, failure: asyncio.Future[BaseException]) -> None:
+        error = failure.result()
+        self._fetcher.fail(error if isinstance(error, Exception) else RuntimeError(f"the handler raised {error!r}"))
+
+    # Stopping
+
+    async def _drain(self) -> None:
+        """Let the handlers finish, cancel those that take too long, and hand all other jobs over."""
+        self._stopping.set()
+        self._schedule.stop()
         try:
-            if self._running:
-                await asyncio.wait(self._running, timeout=None if seconds == inf else seconds)
+            await self._wait_for(self._handlers, self._options.stop_timeout_ms / 1000)
+            self._is_interrupting = True
+            for task in self._handlers:
+                task.cancel()
+            await self._wait_for(self._handlers, CANCEL_SECONDS)
+            for job in self._handlers.values():
+                self._log.outlasts_stop(job)
+            await self._wait_for(self._handlers, inf)
+            await self._wait_for(self._handovers, HANDOVER_SECONDS)
         finally:
-            for task, record in self._running.items():
-                if task.cancel():
-                    logger.warning("share group %s: stopped before %s was handled", self._group_id, _described(record))
-                    self._deliveries.acknowledge(record, AckType.RELEASE)
-            await asyncio.gather(*self._running, return_exceptions=True)
+            self._is_interrupting = True
+            for job in self._handlers.values():
+                self._log.abandoned(job)
+            await self._supervisor.stop()
+
+    async def _wait_for(self, tasks: Collection[asyncio.Task[None]], seconds: float) -> None:
+        deadline = self._loop.time() + seconds
+        self._step()
+        while tasks and self._loop.time() < deadline:
+            await self._fetcher.wait_changed(deadline - self._loop.time())
+            self._step()
 
 
-def _described(record: ShareRecord) -> str:
-    return f"{record.topic}-{record.partition} at offset {record.offset} (delivery {record.delivery_count})"
+def _involves_io(error: BaseException) -> bool:
+    seen: list[BaseException] = []
+    cause: BaseException | None = error
+    while cause is not None and cause not in seen:
+        # An OSError without a number may be a format's own, such as gzip's.
+        if isinstance(cause, ConnectionError | TimeoutError) or (isinstance(cause, OSError) and cause.errno):
+            return True
+        seen.append(cause)
+        cause = cause.__cause__ or cause.__context__
+    return False

@@ -1,7 +1,11 @@
-"""Runs the handlers of a blocking share consumer in threads, while the client's own thread renews their locks."""
+"""Runs the handlers of a blocking share consumer in threads, while the client's own thread renews their locks.
+
+A thread cannot be cancelled. So the task that stands for it outlasts a cancellation, and with it the job's lock.
+"""
 
 import asyncio
 import inspect
+import threading
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
 from typing import Any, Final
@@ -21,7 +25,10 @@ def run_in_threads(
     check_worker_options({"handler": handler, **options})
     if inspect.iscoroutinefunction(handler):
         raise TypeError(_NOT_BLOCKING)
-    threads = ThreadPoolExecutor(options["concurrency"], thread_name_prefix="ottla handler")
+    # Each handler that exceeds the time limit is replaced, up to as many as there are slots.
+    spare = 0 if options["time_limit_ms"] is None else options["concurrency"]
+    threads = ThreadPoolExecutor(options["concurrency"] + spare, thread_name_prefix="ottla handler")
+    returned = threading.Event()
     fatal: list[BaseException] = []
 
     def call(record: ShareRecord) -> BaseException | None:
@@ -36,7 +43,7 @@ def run_in_threads(
         return TypeError(_NOT_BLOCKING) if inspect.isawaitable(result) or inspect.isgenerator(result) else None
 
     async def handle(record: ShareRecord) -> None:
-        error = await asyncio.get_running_loop().run_in_executor(threads, call, record)
+        error = await _outcome(threads.submit(call, record), returned)
         if error is not None:
             fatal.append(error)
             consumer.stop()
@@ -53,6 +60,18 @@ def run_in_threads(
     try:
         portal.run(consumer.run(handle, **options), wait=wait)
     finally:
+        returned.set()
         threads.shutdown(wait=False)
     if fatal:
         raise fatal[0]
+
+
+async def _outcome(call: Future[BaseException | None], returned: threading.Event) -> BaseException | None:
+    """Wait for a call. It can be cancelled only before it begins, or after a second Ctrl-C has made ``run`` return."""
+    while not call.done():
+        try:
+            return await asyncio.wrap_future(call)
+        except asyncio.CancelledError:
+            if call.cancel() or returned.is_set():
+                raise
+    return call.result()

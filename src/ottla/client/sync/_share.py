@@ -114,25 +114,41 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         handler: Callable[[ShareRecord[KeyT, ValueT]], object],
         *,
         concurrency: int = 10,
+        max_attempts: int | None = None,
         retry_backoff_ms: float = 1000,
+        retry_backoff_max_ms: float = 3600000,
+        time_limit_ms: float | None = None,
         stop_timeout_ms: float = 30000,
+        dead_letter_topic: str | None = None,
     ) -> None:
         """Call ``handler`` for each record, up to ``concurrency`` at a time, until ``stop``.
 
-        If the handler returns, the record is accepted. ``RejectRecord`` rejects it. Any other exception is logged, and
-        the record is released after ``retry_backoff_ms``. Its lock is renewed meanwhile. Records are acquired only for
-        free slots, whatever ``acquire_mode`` and ``max_poll_records`` are.
+        If the handler returns, the job is accepted. ``RejectRecord`` gives it up. After any other exception it is
+        retried, without occupying a slot: the backoff doubles from ``retry_backoff_ms`` to ``retry_backoff_max_ms``.
+        A job that is given up is logged, and written to ``dead_letter_topic`` with its error.
 
-        After ``stop``, Ctrl-C or an error of the consumer, running handlers have ``stop_timeout_ms`` to finish. Then
-        their records are released.
+        A job has as many attempts as the group's ``share.delivery.count.limit``, five by default. A failure counts
+        only if other jobs succeed meanwhile. While all jobs fail, the worker backs off and probes. If you set
+        ``max_attempts`` or the group's limit, a job that fails alone uses its attempts too. A job that may have
+        crashed a worker runs alone.
+
+        A handler is cancelled after ``time_limit_ms``, which is a failure. After ``stop``, Ctrl-C or an error of the
+        consumer it is cancelled after ``stop_timeout_ms``, which is not. A thread cannot be cancelled: it is logged,
+        its job stays locked until it ends, and a stop waits for it.
+
+        Records are acquired only for free slots, whatever ``acquire_mode`` and ``max_poll_records`` are.
         """
         run_in_threads(
             self._portal,
             self._client,
             handler,
             concurrency=concurrency,
+            max_attempts=max_attempts,
             retry_backoff_ms=retry_backoff_ms,
+            retry_backoff_max_ms=retry_backoff_max_ms,
+            time_limit_ms=time_limit_ms,
             stop_timeout_ms=stop_timeout_ms,
+            dead_letter_topic=dead_letter_topic,
         )
 
     def stop(self) -> None:

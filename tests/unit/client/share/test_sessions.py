@@ -21,12 +21,12 @@ from ottla.client import (
     TopicPartition,
     UnsupportedError,
 )
-from ottla.client._share import worker
 from ottla.client._share.ledger import AckType
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages import share_acknowledge_response as acknowledged
 from ottla.wire.messages import share_fetch_response as fetched
 from ottla.wire.messages import share_group_heartbeat_response as heartbeat
+from ottla.wire.messages.metadata_response import MetadataResponseTopic
 
 FIRST = TopicPartition(TOPIC, 0)
 
@@ -61,6 +61,12 @@ class ShareBrokers(ScriptedCluster):
                 replace(topic.partitions[0], partition_index=number, leader_id=leader)
                 for number, leader in enumerate(self.leaders)
             ]
+        # The user may use no other topic, so a worker cannot store retries.
+        others = [topic.name for topic in request.topics or () if topic.name not in (TOPIC, None)]
+        denied = ErrorCode.TOPIC_AUTHORIZATION_FAILED
+        response.topics += [MetadataResponseTopic(name=name, error_code=denied) for name in others]
+        if request.topics and len(others) == len(request.topics):
+            del response.topics[0]
         return response
 
     def _heartbeat(self, _node: int, _request: Any) -> Any:
@@ -205,7 +211,7 @@ async def test_buffered_records_are_renewed_while_the_program_reads(interval_ms:
     assert {offset for offset, type_ in brokers.acks if type_ == AckType.RENEW} == renewed
 
 
-async def test_a_cancelled_worker_waits_for_handlers_and_releases_those_that_hang() -> None:
+async def test_a_cancelled_worker_waits_for_handlers_and_does_not_acknowledge_those_that_hang() -> None:
     brokers = ShareBrokers(10)
 
     async def handle(record: Any) -> None:
@@ -217,7 +223,7 @@ async def test_a_cancelled_worker_waits_for_handlers_and_releases_those_that_han
         working = asyncio.create_task(consumer.run(handle, concurrency=2, stop_timeout_ms=50))
         with pytest.raises(asyncio.CancelledError):
             await working
-    assert brokers.acks == [(0, AckType.ACCEPT), (1, AckType.RELEASE)]
+    assert brokers.acks == [(0, AckType.ACCEPT)]
     assert brokers.acquired.total() == 2
 
 
@@ -234,15 +240,15 @@ async def test_failures_slow_the_worker_down(deserializer: Any, error: type[Base
 
     async with brokers, brokers.consumer(value_deserializer=deserializer) as consumer:
         working = asyncio.create_task(consumer.run(handle, concurrency=2, retry_backoff_ms=600_000))
-        await until(brokers.acquired.total)
+        await until(lambda: brokers.acquired.total() >= 3)
         await asyncio.sleep(0.05)
         consumer.stop()
         await working
-    assert brokers.acks == [(0, AckType.RELEASE), (1, AckType.RELEASE)]
+    assert brokers.acquired.total() < 20
+    assert brokers.acks == []
 
 
-async def test_an_outage_of_the_registry_costs_no_delivery(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(worker, "REGISTRY_BACKOFF_SECONDS", 0.001)
+async def test_an_outage_of_the_registry_costs_no_delivery() -> None:
     brokers = ShareBrokers(1)
     events: list[Any] = []
 
@@ -261,12 +267,12 @@ async def test_an_outage_of_the_registry_costs_no_delivery(monkeypatch: pytest.M
         return int(data)
 
     async def handle(record: Any) -> None:
-        events.append(record.value)
+        events.append((record.value, record.delivery_count))
         consumer.stop()
 
     async with brokers, brokers.consumer(value_deserializer=deserialize) as consumer:
-        await consumer.run(handle)
-    assert events == ["fetched", 0]
+        await consumer.run(handle, max_attempts=1, retry_backoff_ms=1)
+    assert events == ["fetched", (0, 1)]
     assert brokers.acks == [(0, AckType.ACCEPT)]
 
 

@@ -1,0 +1,163 @@
+"""Tells a job's own failure from an outage of something that all jobs need. No I/O.
+
+An exception does not say whose fault it is, so the evidence is how other jobs fare. A *witness* for a failed job is a
+job that started after the failed try had started, and succeeded after it had failed.
+
+    failure ──► unproven ── enough witnesses ──► proven: its further failures count, unless others are failing too
+                   │
+                   └── three jobs without any witness ──► outage: nothing counts, until a job succeeds
+
+The number of witnesses grows with the number of unproven jobs, so that one lucky call in an outage proves nothing.
+"""
+
+from collections import deque
+from enum import Enum, auto
+from typing import Final
+
+from msgspec import Struct
+
+from ottla.client._share.jobs import Job, Limits, Origin
+
+OUTAGE_JOBS: Final = 3
+"""This many jobs that fail without a success between them are an outage."""
+WITNESSES_MAX: Final = 10
+"""This many witnesses are enough, however many jobs are failing."""
+RECENT_SUCCESSES: Final = 100
+RETRIED_SHARE_MAX: Final = 0.2
+"""If more of the recent successes needed a retry, healthy jobs fail too often for a failure to prove anything."""
+
+
+class Blame(Enum):
+    """What an exception itself says about a failure."""
+
+    UNKNOWN = auto()
+    JOB = auto()
+    DEPENDENCY = auto()
+
+
+class Verdict(Enum):
+    """Whether a failure counts as an attempt, or why not."""
+
+    COUNTED = auto()
+    NO_WITNESS = auto()
+    OTHERS_FAIL = auto()
+
+
+class _Case(Struct, kw_only=True):
+    """What is known about an unproven job."""
+
+    first_start: int
+    is_excused: bool
+    """True if it has failed in an outage."""
+    has_seen_success: bool = False
+    second_start: int | None = None
+    """The first try that failed although another job had succeeded since ``first_start``."""
+    witnesses: int = 0
+
+
+class Evidence:
+    """The recent outcomes of one worker."""
+
+    def __init__(self, limits: Limits) -> None:
+        self.limits = limits
+        self.successes = 0
+        self.unproven: dict[Job, _Case] = {}
+        """In the order of their first failures."""
+        self._without_witness: dict[Origin, int] = {}
+        """The start of the failed try, for the latest jobs that have no witness. They need not be held any more."""
+        self._needed_retry: deque[bool] = deque(maxlen=RECENT_SUCCESSES)
+        self._retry_succeeded_at = float("-inf")
+
+    @property
+    def is_outage(self) -> bool:
+        return len(self._without_witness) >= OUTAGE_JOBS
+
+    def record_success(self, job: Job, now: float) -> None:
+        self.successes += 1
+        self._needed_retry.append(job.has_failed)
+        if job.has_failed:
+            self._retry_succeeded_at = now
+            self.unproven.pop(job, None)
+        if self._without_witness:
+            earlier = self._without_witness.items()
+            self._without_witness = {origin: start for origin, start in earlier if start > job.start_number}
+        if self.unproven:
+            self._add_witness(job)
+
+    def record_failure(self, job: Job, blame: Blame) -> Verdict:
+        """Judge a failure, and add it to ``job.attempts`` if it counts. ``job.failed_at`` is still the one before."""
+        # Until some job has succeeded, even an unreadable record may be the fault of a wrong deserializer.
+        if blame is Blame.JOB and self.successes:
+            self.unproven.pop(job, None)
+            verdict = Verdict.COUNTED
+        else:
+            self._note_failure(job, blame)
+            verdict = Verdict.OTHERS_FAIL if blame is Blame.DEPENDENCY else self._judge(job, blame)
+        if verdict is Verdict.COUNTED:
+            job.attempts += 1
+        return verdict
+
+    def excuse_all(self) -> None:
+        """Take back the attempts of the unproven jobs, because an outage has lasted."""
+        for job, case in self.unproven.items():
+            case.is_excused = True
+            job.attempts = 0
+            job.is_counted = False
+
+    def forget(self, job: Job, *, is_settled: bool) -> None:
+        """Record that the job has left the worker. If ``is_settled``, its failure is no sign of an outage any more."""
+        self.unproven.pop(job, None)
+        if is_settled:
+            self._without_witness.pop(job.origin, None)
+
+    def _note_failure(self, job: Job, blame: Blame) -> None:
+        case = self.unproven.get(job)
+        if case is None:
+            if job.attempts or job.is_proven:
+                return
+            # A stored retry without attempts comes from an outage, or from a worker that could not tell.
+            case = _Case(first_start=job.start_number, is_excused=job.has_failed)
+            self.unproven[job] = case
+        if blame is Blame.DEPENDENCY:
+            case.is_excused = True
+        if not case.has_seen_success:
+            self._without_witness.pop(job.origin, None)
+            self._without_witness[job.origin] = job.start_number
+            if len(self._without_witness) > OUTAGE_JOBS:
+                del self._without_witness[next(iter(self._without_witness))]
+        elif case.second_start is None:
+            case.second_start = job.start_number
+
+    def _judge(self, job: Job, blame: Blame) -> Verdict:
+        if self.limits.is_explicit and self.limits.attempts == 1:
+            return Verdict.COUNTED
+        if self.is_outage:
+            return Verdict.OTHERS_FAIL
+        if self.limits.is_explicit or blame is Blame.JOB:
+            is_one_of_many = job in self.unproven and len(self.unproven) >= OUTAGE_JOBS
+            return Verdict.OTHERS_FAIL if is_one_of_many else Verdict.COUNTED
+        if job in self.unproven:
+            return Verdict.NO_WITNESS
+        if self._without_witness or self._retries_are_succeeding(since=job.failed_at):
+            return Verdict.OTHERS_FAIL
+        return Verdict.COUNTED
+
+    def _retries_are_succeeding(self, since: float) -> bool:
+        recent = self._needed_retry
+        return self._retry_succeeded_at > since and sum(recent) > RETRIED_SHARE_MAX * len(recent)
+
+    def _add_witness(self, witness: Job) -> None:
+        for job, case in list(self.unproven.items()):
+            if case.first_start > witness.start_number:
+                continue
+            case.has_seen_success = True
+            # That one victim of an outage recovers says nothing about another, which has not been tried since.
+            has_failed_since = case.second_start is not None and case.second_start < witness.start_number
+            if has_failed_since or not (witness.has_failed and case.is_excused):
+                case.witnesses += 1
+            others = len(self.unproven) - 1
+            if case.witnesses >= max(1, min(others, WITNESSES_MAX)):
+                del self.unproven[job]
+                job.is_proven = True
+                if not case.is_excused:
+                    job.attempts = max(job.attempts, 1)
