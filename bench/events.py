@@ -10,6 +10,8 @@ load     `EventStore.load` returns the 100 events of a random key among 10 milli
          It takes turns with two single Fetch requests at the offset of one of those events: one for a consumer's
          default of 1 MiB, and one for only that batch. All three use Ottla's client on an open connection, end with
          record objects whose values are bytes, and read from the page cache.
+store    `EventStore.load` of keys with 1 and with 100 events, as objects and as bytes. A store has appended them
+         one by one. It takes turns with the release in `--earlier`, which has its own broker, client and events.
 memory   The peak resident size of a new broker after 1 and 10 million distinct keys, and lookups among them.
 """
 
@@ -17,6 +19,7 @@ from __future__ import annotations
 
 import argparse
 import json
+import subprocess
 import sys
 import tempfile
 import time
@@ -120,7 +123,7 @@ class Broker:
 
 
 def main() -> None:
-    workloads = {"produce": measure_produce, "load": measure_load, "memory": measure_memory}
+    workloads = {"produce": measure_produce, "load": measure_load, "store": measure_store, "memory": measure_memory}
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("--workloads", nargs="+", choices=workloads, default=list(workloads))
     parser.add_argument("--rounds", type=int, default=1)
@@ -212,6 +215,25 @@ async def fetch(cluster: Cluster, partition: TopicPartition, offset: int, size: 
     data = memoryview(response.responses[0].partitions[0].records)
     batches = [batch.records for batch in iter_batches(Fetched(partition, data, offset))]
     return batches[0][0].value
+
+
+def measure_store(client: NativeClient, options: argparse.Namespace) -> Rounds:
+    checkouts = {"ottla": None} | ({EARLIER: options.earlier} if options.earlier else {})
+    with ExitStack() as stack:
+        commands = {}
+        for name, checkout in checkouts.items():
+            broker = stack.enter_context(running(client, checkout))
+            stack.enter_context(broker.topic(INDEXED))
+            command = [sys.executable, str(HERE / "event_loads.py"), broker.node.bootstrap, TOPIC]
+            commands[name] = command if checkout is None else in_checkout(checkout, command)
+            subprocess.check_output([*commands[name], "fill"])
+            broker.wait_until_idle()
+        order = list(commands)
+        for _ in range(options.rounds):
+            for name in order:
+                for kind, ms in json.loads(subprocess.check_output([*commands[name], "load"])).items():
+                    yield f"store: {kind}", name, {"ms": ms}
+            order.reverse()
 
 
 def measure_memory(client: NativeClient, options: argparse.Namespace) -> Rounds:

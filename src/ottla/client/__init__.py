@@ -46,6 +46,7 @@ if TYPE_CHECKING:
         ClientClosedError,
         ConfigError,
         ConflictError,
+        DuplicateEventError,
         ErrorCode,
         FencedError,
         IncompleteHistoryError,
@@ -64,8 +65,10 @@ if TYPE_CHECKING:
     from ottla.client._group.assignment import RebalanceListener
     from ottla.client._group.assignors import Assignor, GroupMember, UserData
     from ottla.client._group.commits import ConsumerGroupMetadata
-    from ottla.client._history.event_store import EventStore, History
+    from ottla.client._history.event_store import EventStore
+    from ottla.client._history.events import Append, History, LoadedState, NewEvent, RecordedEvent
     from ottla.client._history.reader import KeyPage
+    from ottla.client._history.version import Version
     from ottla.client._producer.accumulator import Delivery, Receipt, RecordMetadata
     from ottla.client._producer.conditions import EXPECTED_OFFSET
     from ottla.client._producer.partitioner import Partitioner, PartitionFunction
@@ -76,6 +79,7 @@ if TYPE_CHECKING:
     from ottla.client._share.consumer import ShareConsumer
     from ottla.client._share.records import AcknowledgementError, RejectRecord, ShareRecord
     from ottla.model import TopicPartition
+    from ottla.model.event_classes import upgrade_from
     from ottla.model.murmur2 import murmur2
     from ottla.net.peer import PeerLost, PeerTimeout
 
@@ -85,6 +89,7 @@ __all__ = [
     "Acl",
     "AclFilter",
     "Admin",
+    "Append",
     "Assignor",
     "AuthenticationError",
     "AuthorizationError",
@@ -108,6 +113,7 @@ __all__ = [
     "CreatedTopic",
     "Delivery",
     "DeserializationError",
+    "DuplicateEventError",
     "ErrorCode",
     "EventStore",
     "FeatureDescription",
@@ -123,8 +129,10 @@ __all__ = [
     "KafkaTimeoutError",
     "KeyPage",
     "ListedOffset",
+    "LoadedState",
     "LogDirDescription",
     "MemberDescription",
+    "NewEvent",
     "NewTopic",
     "OAuthBearer",
     "OffsetAndMetadata",
@@ -146,6 +154,7 @@ __all__ = [
     "RecordBatch",
     "RecordMetadata",
     "RecordTooLargeError",
+    "RecordedEvent",
     "RejectRecord",
     "RejectedRecord",
     "RetriableError",
@@ -166,8 +175,10 @@ __all__ = [
     "UnknownTopicError",
     "UnsupportedError",
     "UserData",
+    "Version",
     "murmur2",
     "parse_bootstrap",
+    "upgrade_from",
 ]
 
 _MODULES: Final = {
@@ -225,12 +236,16 @@ _MODULES: Final = {
     "ottla.client._group.assignors": ("Assignor", "GroupMember", "UserData"),
     "ottla.client._group.commits": ("ConsumerGroupMetadata",),
     "ottla.client._group.assignment": ("RebalanceListener",),
-    "ottla.client._history.event_store": ("EventStore", "History"),
+    "ottla.client._history.event_store": ("EventStore",),
+    "ottla.client._history.events": ("Append", "History", "LoadedState", "NewEvent", "RecordedEvent"),
+    "ottla.client._history.version": ("Version",),
+    "ottla.model.event_classes": ("upgrade_from",),
     "ottla.client._history.reader": ("KeyPage",),
     "ottla.client._producer.conditions": ("EXPECTED_OFFSET",),
     "ottla.client._errors": (
         "BatchRejectedError",
         "ConflictError",
+        "DuplicateEventError",
         "IncompleteHistoryError",
         "OutcomeUnknownError",
         "RejectedRecord",

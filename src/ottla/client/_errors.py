@@ -129,6 +129,10 @@ class ConflictError(InvalidRecordError):
         self.actual = actual
 
 
+class DuplicateEventError(InvalidRecordError):
+    """An append was not written, because it has some of the event ids of an earlier append, but is not that append."""
+
+
 class OutcomeUnknownError(KafkaError):
     """A conditional append may have been written, or may still be. ``__cause__`` is the error that ended the retries.
 

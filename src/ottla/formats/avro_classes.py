@@ -12,7 +12,8 @@ import msgspec
 from msgspec import NODEFAULT, Struct, inspect
 
 from ottla.formats.avro_schema import MISSING, NAME, AvroError, all_types, fits, parse_avro, print_avro
-from ottla.formats.python_values import is_model, model_values
+from ottla.formats.python_values import model_values
+from ottla.model.models import is_model
 
 _SIMPLE: Final[Mapping[type, Any]] = {
     inspect.NoneType: "null",

@@ -8,11 +8,12 @@ from uuid import UUID
 from ottla.formats.avro_bytes import with_bytes_form
 from ottla.formats.contracts.enforcement import with_read_rules
 from ottla.formats.framing import Headers, Part
-from ottla.formats.python_values import is_model, object_maker, read_model
+from ottla.formats.python_values import object_maker, read_model
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
 from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, topic_subject
 from ottla.formats.values.json_numbers import decode_json, exceeds_double, json_decoder
+from ottla.model.models import is_model
 
 Read = Callable[[bytes], Any]
 

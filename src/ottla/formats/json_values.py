@@ -11,13 +11,14 @@ from typing import Any, Final, Unpack
 import msgspec
 
 from ottla.formats.json_schema import parse_json_schema, print_json_schema
-from ottla.formats.python_values import is_model, model_values
+from ottla.formats.python_values import model_values
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
 from ottla.formats.values.decimals import decimal_text
 from ottla.formats.values.json_numbers import ExactFloat, decode_decimals, write_exact_float
 from ottla.formats.values.json_validation import json_validator
+from ottla.model.models import is_model
 
 DRAFT: Final = "https://json-schema.org/draft/2020-12/schema"
 

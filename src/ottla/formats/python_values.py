@@ -14,6 +14,7 @@ from uuid import UUID
 import msgspec
 
 from ottla.formats.values.json_numbers import ExactFloat
+from ottla.model.models import is_model
 
 KEPT: Final = (bytes, bytearray, datetime, date, time, timedelta, Decimal, UUID)
 """Types that Avro and Protobuf have themselves; in JSON they are text."""
@@ -42,11 +43,6 @@ def object_maker(kind: Any) -> Callable[[Any], Any]:
     if is_model(kind):
         return kind.model_validate  # type: ignore[no-any-return]
     return lambda value: msgspec.convert(value, kind, builtin_types=KEPT, dec_hook=read_model)
-
-
-def is_model(kind: Any) -> bool:
-    """Return True for a class of pydantic's, which need not be installed."""
-    return isinstance(kind, type) and hasattr(kind, "model_validate") and hasattr(kind, "model_fields")
 
 
 def model_values(value: Any) -> Any:

@@ -4,11 +4,12 @@
 lists, dataclasses, ``msgspec.Struct``, pydantic's models) are JSON. A union of classes has the class name in ``type``,
 as ``EventStore`` writes it.
 
-An object of a declared dataclass or struct is read back when it is written, and refused if it has changed.
+An object of a declared dataclass, struct or model is read back when it is written, and refused if it has changed.
 """
 
 import struct
 from collections.abc import Callable
+from contextlib import suppress
 from functools import partial
 from numbers import Number
 from types import NoneType
@@ -19,11 +20,12 @@ import msgspec
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.formats.python_values import is_model, read_model
+from ottla.formats.python_values import read_model
 from ottla.formats.values.decimals import decimal_text
 from ottla.formats.values.json_numbers import decode_json, json_decoder, write_exact_float
 from ottla.formats.values.scalar_fields import scalar_fields_check
-from ottla.model.event_classes import EventClasses, is_event_class, members_of
+from ottla.model.event_classes import EventClasses, is_event_class, members_of, upgrades_of
+from ottla.model.models import is_model
 from ottla.model.round_trip import find_change
 
 if TYPE_CHECKING:
@@ -67,17 +69,18 @@ def serde_of(kind: Any) -> Serde:
         return _JAVA[kind]
     name = getattr(kind, "__name__", str(kind))
     kind = Any if kind is None else kind
-    decoder_of = partial(json_decoder, dec_hook=read_model)
     members = [member for member in members_of(kind) if member is not NoneType]
+    if any(map(upgrades_of, members)):
+        return _event_serde(members)
     try:
-        decode = decoder_of(kind)
+        decode = _decoder_of(kind)
     except TypeError:
         # msgspec tells only structs with tags apart.
         if len(members) < 2 or not all(map(is_event_class, members)):
             raise
-        classes = EventClasses(members, encode=_encode_json, decoder_of=decoder_of)
-        name = " | ".join(member.__name__ for member in members)
-        return Serde(name, _checked(classes.serialize, classes.deserialize, (object,)), classes.deserialize)
+        return _event_serde(members)
+    if len(members) == 1 and is_model(members[0]):
+        decode = _also_as_event(decode, members[0])
     checked = tuple(get_origin(member) or member for member in members if _has_classes(member))
     return JsonSerde(name, _checked(_encode_json, decode, checked) if checked else _encode_json, decode, kind=kind)
 
@@ -94,8 +97,32 @@ def is_json(serde: Serde) -> bool:
     return unchecked(serde).serialize is _encode_json
 
 
+def _event_serde(members: list[Any]) -> Serde:
+    classes = EventClasses(members, encode=_encode_json, decoder_of=_decoder_of)
+    name = " | ".join(member.__name__ for member in members)
+    return Serde(name, _checked(classes.serialize, classes.deserialize, (object,)), classes.deserialize)
+
+
+def _also_as_event(decode: Callable[[bytes], Any], model: Any) -> Callable[[bytes], Any]:
+    """Return a decoder that also reads what a store writes, for a strict model or one that forbids ``type``."""
+    try:
+        classes = EventClasses([model])
+    except TypeError:
+        return decode
+
+    def decode_either(data: bytes) -> Any:
+        try:
+            return decode(data)
+        except msgspec.ValidationError:
+            with suppress(ValueError, msgspec.DecodeError):
+                return classes.deserialize(data)
+            raise
+
+    return decode_either
+
+
 def _has_classes(kind: Any) -> bool:
-    """Return True for a dataclass or a struct, and for a container of them."""
+    """Return True for a dataclass, a struct or a model, and for a container of them."""
     origin = get_origin(kind) or kind
     parts = [part for argument in get_args(kind) for part in members_of(argument)]
     return is_event_class(origin) or (isinstance(origin, type) and any(map(_has_classes, parts)))
@@ -113,7 +140,7 @@ def _checked(
             return data
         try:
             copy = decode(data)
-        except msgspec.DecodeError as error:
+        except (ValueError, msgspec.DecodeError) as error:
             raise ValueError(f"this {type(value).__name__} could not be read again: {error}. {_ADVICE}") from None
         try:
             if copy == value:
@@ -169,6 +196,7 @@ def _json_object(value: Any) -> Any:
 
 
 _ADVICE: Final = "Declare the exact type of that part, or write unchecked JSON with ottla.formats.JSON"
+_decoder_of: Final = partial(json_decoder, dec_hook=read_model)
 _encode_json: Final = msgspec.json.Encoder(enc_hook=_json_object, decimal_format=decimal_text).encode
 
 BYTES: Final = Serde("bytes", _write_bytes, bytes, immutable=True)

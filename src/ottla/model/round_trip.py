@@ -10,6 +10,8 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.model.models import is_model
+
 _PLAIN: Final = (dict, list, str, int, float)
 
 
@@ -50,6 +52,8 @@ def _field_names(value: Any) -> Iterable[str] | None:
         return [field.name for field in dataclasses.fields(kind)]
     if isinstance(value, Struct):
         return value.__struct_fields__
+    if is_model(kind):
+        return [*kind.model_fields, "model_extra"]
     if kind.__eq__ is object.__eq__ and not hasattr(kind, "__members__") and value is not None:
         slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ()) if name != "__weakref__"]
         return [*getattr(value, "__dict__", ()), *slots]

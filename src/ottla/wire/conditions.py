@@ -13,6 +13,13 @@ from msgspec import Struct
 EXPECTED_OFFSET_HEADER: Final = "ottla.expected.offset"
 UNCHECKED_HEADER: Final = "ottla.unchecked.expected.offset"
 """The name under which a header is forwarded that was stored because its topic had no key index."""
+EVENT_ID_HEADER: Final = "ottla.event.id"
+APPEND_ID_HEADER: Final = "ottla.append.id"
+"""A digest of all event ids of an append, if the application has chosen them."""
+ATOMIC_HEADER: Final = "ottla.append.atomic"
+"""Empty, on the events of an append that spans partitions and is therefore a transaction."""
+STORE_HEADERS: Final = frozenset({EXPECTED_OFFSET_HEADER, EVENT_ID_HEADER, APPEND_ID_HEADER, ATOMIC_HEADER})
+"""The headers that only an event store sets on its events."""
 CONDITIONS_MAX: Final = 1000
 """The conditions of a batch are checked in one step of the broker's event loop, so their number is limited."""
 NO_RECORD: Final = -1

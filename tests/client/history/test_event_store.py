@@ -92,6 +92,15 @@ def test_snapshots_empty_appends_and_tombstones(bootstrap: str, topic: str) -> N
             store.load("k", after=1)
 
 
+def test_a_plain_integer_works_with_one_warning(bootstrap: str, topic: str, caplog: pytest.LogCaptureFixture) -> None:
+    with EventStore(bootstrap, topic) as store:
+        version = store.append("k", [b"a"], expected=store.append("k", [b"a"], expected=-1))
+        store.load("k", after=version)
+        assert "plain integer" not in caplog.text
+        assert store.load("k", after=0).events == store.load("k", after=version - 1).events == [b"a"]
+    assert caplog.text.count("plain integer") == 1
+
+
 def test_deleted_records_need_a_snapshot_or_consent(bootstrap: str, topic: str) -> None:
     with EventStore(bootstrap, topic) as store, Admin(bootstrap) as admin:
         store.append("k", [b"a", b"b", b"c"], expected=-1)

@@ -110,7 +110,7 @@ async def append(codec: EventCodec, event: Any) -> bytes:
 
 
 async def load(codec: EventCodec, data: bytes) -> Any:
-    [event] = await codec.decode([ConsumerRecord("t", 0, 0, 0, b"k", data)])
+    [event], _ = await codec.decode([ConsumerRecord("t", 0, 0, 0, b"k", data)])
     return event
 
 

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final
 from msgspec import Struct
 
 from ottla.client._cluster.retry import is_retriable, request_backoff
+from ottla.client._consumer.atomic_appends import AtomicAppends
 from ottla.client._consumer.fetch_session import SESSION_LOST, TOPIC_ID_VERSION, FetchPosition, FetchSession
 from ottla.client._consumer.positions import Reading
 from ottla.client._errors import error_of
@@ -49,6 +50,8 @@ class _Round(Struct, eq=False):
     generations: tuple[int, int]
     over: "asyncio.Future[None]"
     """Resolved when the task has to check all partitions again."""
+    refuses_atomic_appends: bool
+    """True if the requests are ``read_uncommitted`` only by default."""
     continued: bool = False
     """True if the round has more than one request."""
     moved: tuple[str, int] = ("", -1)
@@ -64,6 +67,7 @@ class BrokerFetcher:
         self._fetcher = fetcher
         self._node_id = node_id
         self._session = FetchSession()
+        self._atomic_appends = AtomicAppends()
         self._loop = asyncio.get_running_loop()
         self._round: _Round | None = None
 
@@ -132,6 +136,7 @@ class BrokerFetcher:
             names,
             (fetcher.readings.generation, cluster.generation),
             self._loop.create_future(),
+            refuses_atomic_appends=fetcher.settings.isolation_level is None,
         )
         peer.grace_seconds = fetcher.extra_wait_ms / 1000
         answer = await peer.submit(ApiKey.FETCH, request, version, seconds=round_.seconds)
@@ -145,8 +150,12 @@ class BrokerFetcher:
         round_ = self._round
         assert round_ is not None, "a request came first"
         try:
+            is_refused = round_.refuses_atomic_appends and self._has_atomic_append(response)
+            if is_refused:
+                self._fetcher.read_only_committed()  # The same offsets are fetched again.
             if isinstance(response, Filled):
-                self._fetcher.stock_more(*round_.asked[round_.moved], response)
+                if not is_refused:
+                    self._fetcher.stock_more(*round_.asked[round_.moved], response)
                 self._loop.call_soon(self._continue_by_template, round_)
                 return
             if response.error_code:
@@ -156,7 +165,11 @@ class BrokerFetcher:
                 self._session.answered(response.session_id)
                 if response.node_endpoints:
                     self._fetcher.cluster.note_brokers(response.node_endpoints)
-                self._fetcher.stock(round_.asked, round_.names, response)
+                if is_refused:
+                    # The broker takes the dropped data for delivered, and need not name those partitions again.
+                    self._session.reset()
+                else:
+                    self._fetcher.stock(round_.asked, round_.names, response)
         except Exception as error:
             self._failed(error)
             return
@@ -166,6 +179,12 @@ class BrokerFetcher:
             self._loop.call_soon(self._continue, round_, (name, topics[0].partitions[0].partition_index))
         elif not round_.over.done():
             round_.over.set_result(None)
+
+    def _has_atomic_append(self, response: FetchResponse | Filled) -> bool:
+        are_in = self._atomic_appends.are_in
+        if isinstance(response, Filled):
+            return are_in(response.records)
+        return any(are_in(partition.records) for topic in response.responses for partition in topic.partitions)
 
     def _failed(self, error: Exception) -> None:
         round_ = self._round

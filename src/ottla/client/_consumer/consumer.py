@@ -95,7 +95,7 @@ class Consumer(Generic[KeyT, ValueT]):
         heartbeat_interval_ms: int = 3000,
         max_poll_interval_ms: int = 300_000,
         default_api_timeout_ms: int = 60_000,
-        isolation_level: Literal["read_uncommitted", "read_committed"] = "read_uncommitted",
+        isolation_level: Literal["read_uncommitted", "read_committed"] | None = None,
         exclude_internal_topics: bool = True,
         fetch_max_wait_ms: int = 500,
         fetch_min_bytes: int = 1,
@@ -136,7 +136,7 @@ class Consumer(Generic[KeyT, ValueT]):
             max_bytes=fetch_max_bytes,
             partition_max_bytes=max_partition_fetch_bytes,
             stock_bytes_max=prefetch_bytes,
-            read_committed=isolation_level == "read_committed",
+            isolation_level=isolation_level,
             rack=client_rack,
         )
         if group is not None:
@@ -499,7 +499,7 @@ class Consumer(Generic[KeyT, ValueT]):
         return await list_offsets(
             self._cluster,
             dict.fromkeys(await self._chosen(places), LATEST),
-            read_committed=self._settings.read_committed,
+            read_committed=self._fetcher.settings.read_committed,
             seconds=self._api_seconds,
         )
 
@@ -572,12 +572,12 @@ class Consumer(Generic[KeyT, ValueT]):
         found = await find_offsets(
             self._cluster,
             dict.fromkeys(partitions, LATEST if timestamp is None else timestamp),
-            read_committed=self._settings.read_committed,
+            read_committed=self._fetcher.settings.read_committed,
             seconds=self._api_seconds,
         )
         late = {partition: LATEST for partition, (offset, _) in found.items() if offset < 0}
         found |= await find_offsets(
-            self._cluster, late, read_committed=self._settings.read_committed, seconds=self._api_seconds
+            self._cluster, late, read_committed=self._fetcher.settings.read_committed, seconds=self._api_seconds
         )
         given = {partition: offset for partition, offset in self._offsets.items() if partition.topic not in missing}
         return given | {partition: offset for partition, (offset, _) in found.items()}

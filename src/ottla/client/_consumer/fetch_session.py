@@ -40,8 +40,13 @@ class FetchSettings(Struct, frozen=True, kw_only=True):
     max_bytes: int = 16 * 1024 * 1024
     partition_max_bytes: int = 4 * 1024 * 1024
     stock_bytes_max: int = 32 * 1024 * 1024
-    read_committed: bool = False
+    isolation_level: str | None = "read_uncommitted"
+    """None is ``read_uncommitted`` until the first transaction of an event store, and then ``read_committed``."""
     rack: str = ""
+
+    @property
+    def read_committed(self) -> bool:
+        return self.isolation_level == "read_committed"
 
 
 class FetchPosition(NamedTuple):

@@ -109,6 +109,13 @@ class Fetcher:
             self.settings, self.extra_wait_ms = replace(self.settings, max_wait_ms=wait_ms), extra_ms
             self._wake_lanes()
 
+    def read_only_committed(self) -> None:
+        """Switch to ``read_committed`` for the fetches from now on."""
+        if not self.settings.read_committed:
+            logger.info("a topic has atomic appends of an event store: continuing with isolation_level=read_committed")
+            self.settings = replace(self.settings, isolation_level="read_committed")
+            self._wake_lanes()
+
     def expire_metadata(self) -> None:
         """Make the regular refresh of the metadata due."""
         self._refresh_at = 0.0

@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._history.reader import KeyPage
-from ottla.client._producer.record import SerializedRecord
+from ottla.client._history.version import is_other_record, version_of
 from ottla.wire.conditions import NO_RECORD
 
 
@@ -24,20 +24,23 @@ def snapshot_fault(first_page: KeyPage, records: Sequence[ConsumerRecord], after
     if after == NO_RECORD:
         return None
     is_retained = first_page.log_start_offset <= after and not first_page.compacted
-    if is_retained and (not records or records[0].offset != after):
-        return f"it has no record at offset {after}, so the snapshot is of another key or topic"
+    origin = "so the snapshot is from before a restore, or of another key, topic or cluster"
     tombstone = last_tombstone(records)
     if tombstone is not None and tombstone > after:
         return f"a tombstone at offset {tombstone} has deleted it since the snapshot"
+    if begins_at(records, after):
+        if is_other_record(after, version_of(records[0])):
+            return f"it has another event at offset {after}, {origin}"
+    elif is_retained:
+        return f"it has no record at offset {after}, {origin}"
     return None
+
+
+def begins_at(records: Sequence[ConsumerRecord], offset: int) -> bool:
+    """Return True if the first record has this offset."""
+    return bool(records) and records[0].offset == offset
 
 
 def last_tombstone(records: Sequence[ConsumerRecord]) -> int | None:
     """Return the offset of the last record without a value."""
     return max((record.offset for record in records if record.value is None), default=None)
-
-
-def may_be_same(stored: ConsumerRecord, sent: SerializedRecord, timestamp_ms: int) -> bool:
-    """Return True unless a stored record of the key differs from the one that was sent with this timestamp."""
-    has_broker_time = stored.timestamp_type != 0
-    return stored.value == sent.value and (has_broker_time or stored.timestamp == timestamp_ms)

@@ -1,33 +1,32 @@
 """The event store: the events of each key in a topic, with optimistic concurrency.
 
-A key's version is the offset of its latest record. The store keeps no state for a key: every load asks the leaders, and
-the leader checks every append. See docs/design/storage.md#in-the-client.
+The store keeps no events or states: every load asks the leaders, and the leader checks every append. See
+docs/design/storage.md#in-the-client.
 """
 
-from collections.abc import AsyncIterator, Iterable, Mapping, Sequence
-from contextlib import suppress
-from time import time_ns
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from functools import partial
 from types import TracebackType, UnionType
 from typing import TYPE_CHECKING, Any, Generic, Self
 
 from msgspec import Struct
-from msgspec.structs import replace
 
-from ottla.client._cluster.cluster import RecoveryStrategy, TopicMetadata
-from ottla.client._cluster.outage_log import logger
+from ottla.client._cluster.cluster import RecoveryStrategy
 from ottla.client._config.validation import check_event_store_options
-from ottla.client._errors import ConflictError, IncompleteHistoryError, OutcomeUnknownError
-from ottla.client._history.completeness import last_tombstone, may_be_same, possible_loss, snapshot_fault
+from ottla.client._consumer.decode import ConsumerRecord
+from ottla.client._errors import ConfigError
+from ottla.client._history.appender import Appender
 from ottla.client._history.event_codec import EventCodec
-from ottla.client._history.reader import LOG_START, KeyPage, KeyQuery, KeyReader, check_same_topic
-from ottla.client._producer.conditions import EXPECTED_OFFSET
-from ottla.client._producer.partitioner import partition_for_key
-from ottla.client._producer.producer import CompressionName, Producer, batcher_of
-from ottla.client._producer.record import SerializedRecord
-from ottla.client._producer.rejections import conflict_error
+from ottla.client._history.events import Append, History, LoadedState, NewEvent
+from ottla.client._history.keyed_topic import KeyedTopic
+from ottla.client._history.loader import Loader
+from ottla.client._history.repeats import KeyAppend, identify
+from ottla.client._history.snapshots import Snapshots
+from ottla.client._history.state_fold import StateFold
+from ottla.client._history.version import Version, version_argument
+from ottla.client._producer.producer import CompressionName, Producer
 from ottla.client._serde import Deserializer, EventT, Serializer
-from ottla.wire.conditions import NO_RECORD, Conflict
-from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.model.models import is_model
 
 if TYPE_CHECKING:
     from ssl import SSLContext
@@ -35,27 +34,18 @@ if TYPE_CHECKING:
     from ottla.client._security.sasl import Sasl, Tls
 
 
-class History(Struct, Generic[EventT], frozen=True, kw_only=True):
-    """The committed events of one key, oldest first."""
-
-    events: list[EventT]
-    offsets: list[int]
-    """The offset of each event."""
-    version: int
-    """The offset of the key's latest record, or -1 if it has none: the ``expected`` of the next append."""
-    deleted_at: int | None = None
-    """The offset of the key's last tombstone. ``events`` are those after it."""
-    pending: bool = False
-    """True if a later record of the key is not replicated yet, or is in an open transaction."""
-
-
 class EventStore(Generic[EventT]):
     """Loads and appends the events of keys, in an existing topic with ``ottla.key.index=true``.
 
     Use it as ``async with EventStore("host:port", "accounts", Deposited | Withdrawn) as store``. ``events`` is a
-    dataclass, a ``msgspec.Struct`` or a union of them; each event is stored as JSON, with its class name in ``type``.
-    For other formats pass ``serializer`` and ``deserializer`` instead; with none of these, events are bytes. Keys are
-    ``str`` or ``bytes``, unless there is a ``key_serializer``.
+    dataclass, a ``msgspec.Struct``, a pydantic model or a union of them; each event is stored as JSON, with its class
+    name in ``type``. For other formats pass ``serializer`` and ``deserializer`` instead; with none of these, events are
+    bytes. Keys are ``str`` or ``bytes``, unless there is a ``key_serializer``. ``on_malformed`` gets each record that
+    cannot be deserialized, and returns an event in its place, or None to skip it.
+
+    ``load_state`` needs the type ``state`` and ``fold(state, event)``, which returns the next state. The first state is
+    ``state()``, or None if the type allows that. A load that folds ``snapshot_every`` events writes a snapshot. Changes
+    of the code are detected; change ``fold_version`` if the result changes for another reason.
 
     With ``allow_incomplete``, ``load`` returns the events that compaction and deletion have left.
     ``delivery_timeout_ms`` limits the retries of appends and loads. Calls may be concurrent.
@@ -70,6 +60,11 @@ class EventStore(Generic[EventT]):
         serializer: Serializer | None = None,
         deserializer: Deserializer[EventT] | None = None,
         key_serializer: Serializer | None = None,
+        on_malformed: Callable[[ConsumerRecord], EventT | None] | None = None,
+        state: Any = None,
+        fold: Callable[[Any, Any], Any] | None = None,
+        fold_version: str = "",
+        snapshot_every: int = 100,
         allow_incomplete: bool = False,
         compression: CompressionName = "none",
         max_request_size: int = 1_048_576,
@@ -85,9 +80,20 @@ class EventStore(Generic[EventT]):
     ) -> None:
         check_event_store_options(locals())
         self._codec = EventCodec(
-            topic, events, serializer=serializer, deserializer=deserializer, key_serializer=key_serializer
+            topic,
+            events,
+            serializer=serializer,
+            deserializer=deserializer,
+            key_serializer=key_serializer,
+            on_malformed=on_malformed,
         )
-        self._producer = Producer(
+        self._fold: StateFold | None = None
+        if state is not None or fold is not None or fold_version:
+            if allow_incomplete:
+                raise ConfigError("fold= cannot be combined with allow_incomplete: a state is the fold of all events")
+            self._fold = StateFold(state, fold, inputs=(fold_version, events, deserializer, on_malformed))
+        self._new_producer = partial(
+            Producer,
             bootstrap_servers,
             create_topics=False,
             linger_ms=0,
@@ -104,12 +110,12 @@ class EventStore(Generic[EventT]):
             sasl=sasl,
             client_id=client_id,
         )
+        self._producer = self._new_producer()
         self._name = topic
-        self._topic: TopicMetadata | None = None
-        """The topic as it was at the start. Versions are valid only for its id and number of partitions."""
         self._allow_incomplete = allow_incomplete
+        self._snapshot_every = snapshot_every
         self._seconds = delivery_timeout_ms / 1000
-        self._warned = False
+        self._parts: _Parts | None = None
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any], **options: Any) -> Self:
@@ -127,156 +133,120 @@ class EventStore(Generic[EventT]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
-        await self._producer.__aexit__(kind, error, traceback)
+        await self._close(flush=error is None or isinstance(error, Exception))
 
     async def start(self) -> None:
         """Connect. ``async with`` does this. Raises ``UnknownTopicError``: a store never creates its topic."""
         await self._producer.start()
         try:
-            self._topic = await self._producer.partitions_for(self._name)
+            metadata = await self._producer.partitions_for(self._name)
         except BaseException:
             await self._producer.close()
             raise
+        topic = KeyedTopic(self._producer, metadata, seconds=self._seconds)
+        loader = Loader(topic, self._codec, allow_incomplete=self._allow_incomplete)
+        self._parts = _Parts(
+            topic=topic,
+            loader=loader,
+            appender=Appender(topic, self._new_producer),
+            snapshots=None if self._fold is None else Snapshots(topic, loader, self._fold, every=self._snapshot_every),
+        )
 
     async def close(self) -> None:
         """Wait for the appends that are queued, and close all connections."""
-        await self._producer.close()
+        await self._close(flush=True)
 
-    async def load(self, key: Any, *, after: int = -1) -> History[EventT]:
+    async def load(self, key: Any, *, after: int | str = -1) -> History[EventT]:
         """Return the events of a key; with ``after``, only those since a snapshot of that version.
 
-        Raises ``IncompleteHistoryError`` if events may be missing, ``DeserializationError`` and ``KafkaError``.
+        Raises ``IncompleteHistoryError`` if events may be missing or ``after`` is of another history,
+        ``DeserializationError`` and ``KafkaError``.
         """
-        check_event_store_options({"after": after})
+        after = self._version("after", after)
         data = (await self._codec.key(key)).key
-        pages = await self._own_pages(data, after)
-        records = [record for page in pages for record in page.records]
-        self._check_retention(data, pages[0], after)
-        if fault := snapshot_fault(pages[0], records, after):
-            raise self._incomplete(data, f"{fault}. Discard the snapshot, and load without after=")
-        deleted_at = last_tombstone(records)
-        start = after if deleted_at is None else deleted_at
-        current = [record for record in records if record.offset > start]
-        return History(
-            events=await self._codec.decode(current),
-            offsets=[record.offset for record in current],
-            version=records[-1].offset if records else NO_RECORD,
-            deleted_at=deleted_at,
-            pending=pages[-1].pending_offset is not None,
-        )
+        return await self._started().loader.load(data, after)
 
-    async def append(self, key: Any, events: Iterable[EventT], *, expected: int) -> int:
+    async def load_state(self, key: Any) -> LoadedState:
+        """Return the fold of all events of a key, from its snapshot if that is valid. Raises as ``load`` does."""
+        if self._fold is None:
+            raise ConfigError("load_state needs a store with state= and fold=")
+        data = (await self._codec.key(key)).key
+        snapshots = self._started().snapshots
+        assert snapshots is not None
+        return await snapshots.load_state(data)
+
+    async def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: int | str) -> Version:
         """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version.
 
         Raises ``ConflictError`` if the key has another version: load it and decide again. After
         ``OutcomeUnknownError``, or if the call is cancelled or interrupted, the events may be written. After any other
         error they are not. Without events, this only checks the version.
+
+        If the events are ``NewEvent``s with ids that were appended before, this writes nothing and returns the version
+        of that append, whatever ``expected`` is. It raises ``DuplicateEventError`` if only some of the ids match.
         """
-        check_event_store_options({"expected": expected})
-        if isinstance(events, str | bytes | Mapping) or not isinstance(events, Iterable):
+        [part] = identify([await self._encode(Append(key, events, expected))])
+        appender = self._started().appender
+        if not part.records:
+            return await appender.check(part)
+        [version] = await appender.append([part])
+        return version
+
+    async def append_many(self, appends: Iterable[Append[EventT]]) -> list[Version]:
+        """Append to several keys atomically, and return their new versions in the same order.
+
+        Everything else is as in ``append``. ``ConflictError.key`` is the key that has another version.
+        """
+        parts: dict[bytes, KeyAppend] = {}
+        for append in appends:
+            if not isinstance(append, Append):
+                raise TypeError(
+                    f"append_many takes a list of Append(key, events, expected), not of {type(append).__name__}"
+                )
+            part = await self._encode(append)
+            if part.key in parts:
+                raise ValueError(f"key {part.key!r:.200} occurs twice: put its events into one Append")
+            if not part.records:
+                raise ValueError(f"key {part.key!r:.200} has no events: only a write keeps its version from changing")
+            parts[part.key] = part
+        identified = identify(list(parts.values()))
+        return await self._started().appender.append(identified) if identified else []
+
+    async def _encode(self, append: Append[EventT]) -> KeyAppend:
+        expected = self._version("expected", append.expected)
+        events: Any = append.events
+        # A pydantic model is iterable.
+        if isinstance(events, str | bytes | Mapping) or not isinstance(events, Iterable) or is_model(type(events)):
             raise TypeError(f"events must be a list, not {type(events).__name__}: pass [event] for a single one")
-        keyed = await self._codec.key(key)
-        records = await self._codec.encode(keyed, events)
-        if expected == NO_RECORD:
-            await self._check_absent_elsewhere(keyed.key)
-        if not records:
-            await self._check_version(keyed.key, expected)
-            return expected
-        first = replace(records[0], headers=(*records[0].headers, (EXPECTED_OFFSET, b"%d" % expected)))
-        timestamp_ms = time_ns() // 1_000_000
-        try:
-            return await self._write([first, *records[1:]], timestamp_ms)
-        except OutcomeUnknownError as error:
-            cause = error.__cause__
-            if isinstance(cause, ConflictError) and await self._has_lost(first, timestamp_ms, expected):
-                raise cause from None
-            raise
+        keyed = await self._codec.key(append.key)
+        return KeyAppend(key=keyed.key, records=await self._codec.encode(keyed, events), expected=expected)
 
-    async def _write(self, records: Sequence[SerializedRecord], timestamp_ms: int) -> int:
-        """Send records as one batch, and return the offset of the last."""
-        topic = self._started()
-        batcher = batcher_of(self._producer)
-        route = await batcher.ready(self._name, ())
-        check_same_topic(topic, route.known.topic_id, len(route.known.partitions))
-        batch = batcher.add_conditional(route, records, None, timestamp_ms)
+    def _version(self, name: str, given: int | str) -> int:
+        version = version_argument(name, given)
+        if not isinstance(version, Version) and self._parts is not None:
+            self._parts.topic.warn_once(
+                f"{name}= is a plain integer, which after a restore or in another cluster can be the offset of another "
+                "event: keep the Version that load or append returned, or store its .text"
+            )
+        return version
+
+    async def _close(self, *, flush: bool) -> None:
         try:
-            await batch.wait()
+            if self._parts is not None:
+                await self._parts.appender.close()
         finally:
-            if not batch.settled:
-                batcher.sender.withdraw(batch)
-        if batch.error is not None:
-            raise batch.error
-        return batch.metadata(len(records) - 1).offset
+            await self._producer.close(flush=flush)
 
-    async def _has_lost(self, first: SerializedRecord, timestamp_ms: int, expected: int) -> bool:
-        """Return True if another record has taken the only place where an append can be: next after ``expected``."""
-        with suppress(KafkaError, RuntimeError):  # The latter if the store was closed meanwhile.
-            async for page in self._read(first.key, {self._partition_of(first.key): expected + 1}):
-                if possible_loss(page, expected):
-                    return False
-                if page.records:
-                    return not may_be_same(page.records[0], first, timestamp_ms)
-        return False
-
-    async def _check_version(self, key: bytes, expected: int) -> None:
-        pages = self._read(key, {self._partition_of(key): LOG_START}, latest_only=True)
-        actual = max([record.offset async for page in pages for record in page.records], default=NO_RECORD)
-        if actual != expected:
-            raise conflict_error(self._name, key, Conflict(expected=expected, actual=actual))
-
-    async def _own_pages(self, key: bytes, from_offset: int) -> list[KeyPage]:
-        """Return the pages of the key's partition, and make sure that no other partition has the key."""
-        own = self._partition_of(key)
-        starts = dict.fromkeys(self._started().partitions, LOG_START) | {own: from_offset}
-        pages = []
-        async for page in self._read(key, starts):
-            if page.partition == own:
-                pages.append(page)
-            elif page.records:
-                raise self._misplaced(key, page)
-        return pages
-
-    async def _check_absent_elsewhere(self, key: bytes) -> None:
-        """Make sure that a new key is in no other partition. The leader checks a condition only in its own."""
-        others = self._started().partitions.keys() - {self._partition_of(key)}
-        async for page in self._read(key, dict.fromkeys(others, LOG_START), latest_only=True):
-            if page.records:
-                raise self._misplaced(key, page)
-
-    def _misplaced(self, key: bytes, page: KeyPage) -> IncompleteHistoryError:
-        return self._incomplete(
-            key,
-            f"it belongs in partition {self._partition_of(key)}, but has a record in partition {page.partition} at "
-            f"offset {page.records[0].offset}. Either partitions were added, or a producer does not partition as "
-            "Java's client does (librdkafka: partitioner=murmur2_random)",
-        )
-
-    def _check_retention(self, key: bytes, first_page: KeyPage, after: int) -> None:
-        if self._allow_incomplete:
-            return
-        if loss := possible_loss(first_page, after):
-            raise self._incomplete(
-                key, f"{loss}. To load the remaining events, pass allow_incomplete=True to the store"
-            )
-        if first_page.expires and not self._warned:
-            self._warned = True
-            logger.warning(
-                "topic %s has a finite retention, which will delete events: set retention.ms=-1 and retention.bytes=-1",
-                self._name,
-            )
-
-    def _incomplete(self, key: bytes, reason: str) -> IncompleteHistoryError:
-        message = f"cannot load the whole history of key {key!r:.200} in topic {self._name!r}: {reason}"
-        return IncompleteHistoryError(ErrorCode.OFFSET_OUT_OF_RANGE, message)
-
-    def _read(self, key: bytes, starts: Mapping[int, int], *, latest_only: bool = False) -> AsyncIterator[KeyPage]:
-        query = KeyQuery(topic=self._started(), key=key, starts=starts, latest_only=latest_only)
-        return KeyReader(batcher_of(self._producer).sender.cluster, query, seconds=self._seconds).pages()
-
-    def _partition_of(self, key: bytes) -> int:
-        return partition_for_key(key, len(self._started().partitions))
-
-    def _started(self) -> TopicMetadata:
-        if self._topic is None:
+    def _started(self) -> "_Parts":
+        if self._parts is None:
             raise RuntimeError("the event store is not started: enter its `with` block, or call start()")
-        return self._topic
+        return self._parts
+
+
+class _Parts(Struct, frozen=True, kw_only=True):
+    """The parts of a store that need the topic's metadata."""
+
+    topic: KeyedTopic
+    loader: Loader
+    appender: Appender
+    snapshots: Snapshots | None

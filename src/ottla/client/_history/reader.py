@@ -20,7 +20,7 @@ from ottla.client._producer.conditions import no_index_error, recreated_error, u
 from ottla.model import TopicPartition, Uuid
 from ottla.records.reader import Header
 from ottla.wire.apis import ApiKey
-from ottla.wire.conditions import rename_unchecked
+from ottla.wire.conditions import EVENT_ID_HEADER, rename_unchecked
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyPartition
 from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData, KeyRecord
@@ -32,6 +32,7 @@ CONNECTION: Final = "history"
 """On the main connection, a read would wait behind Produce requests until they are replicated."""
 WAITING_CONNECTION: Final = "pending history"
 """For requests that wait, so that a key in an open transaction does not delay the reads of committed keys."""
+_EVENT_ID: Final = EVENT_ID_HEADER.encode()
 
 
 class KeyPage(Struct, frozen=True, kw_only=True):
@@ -230,4 +231,7 @@ def _page_of(topic: str, key: bytes, data: KeyPartitionData) -> KeyPage:
 
 
 def _headers_of(record: KeyRecord) -> tuple[Header, ...]:
-    return rename_unchecked((header.key.decode("utf-8", "surrogateescape"), header.value) for header in record.headers)
+    headers = record.headers
+    if len(headers) == 1 and headers[0].key == _EVENT_ID:  # Most events of a store.
+        return ((EVENT_ID_HEADER, headers[0].value),)
+    return rename_unchecked([(header.key.decode("utf-8", "surrogateescape"), header.value) for header in headers])

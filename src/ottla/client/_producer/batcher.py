@@ -100,7 +100,7 @@ class Batcher:
     def add_conditional(
         self, route: Route, records: Sequence[SerializedRecord], partition: int | None, timestamp: int
     ) -> Batch:
-        """Queue records of one key, of which the first has a condition, as a batch of their own. It does not linger."""
+        """Queue records of one partition, the first with a condition, as a batch of their own. It does not linger."""
         first = records[0]
         settings = self.sender.settings
         check_condition(first.headers, settings)

@@ -69,7 +69,7 @@ class Consumer(Generic[KeyT, ValueT]):
         heartbeat_interval_ms: int = 3000,
         max_poll_interval_ms: int = 300000,
         default_api_timeout_ms: int = 60000,
-        isolation_level: Literal["read_uncommitted", "read_committed"] = "read_uncommitted",
+        isolation_level: Literal["read_uncommitted", "read_committed"] | None = None,
         exclude_internal_topics: bool = True,
         fetch_max_wait_ms: int = 500,
         fetch_min_bytes: int = 1,

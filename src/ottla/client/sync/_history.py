@@ -9,13 +9,15 @@ from ottla.client._serde import EventT
 from ottla.client.sync._portal import Portal, given
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Callable, Iterable, Mapping, Sequence
     from ssl import SSLContext
     from types import TracebackType, UnionType
     from typing import Any, Self
 
     from ottla.client._cluster.cluster import RecoveryStrategy
-    from ottla.client._history.event_store import History
+    from ottla.client._consumer.decode import ConsumerRecord
+    from ottla.client._history.events import Append, History, LoadedState, NewEvent
+    from ottla.client._history.version import Version
     from ottla.client._producer.producer import CompressionName
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.client._serde import Deserializer, Serializer
@@ -25,9 +27,14 @@ class EventStore(Generic[EventT]):
     """Loads and appends the events of keys, in an existing topic with ``ottla.key.index=true``.
 
     Use it as ``with EventStore("host:port", "accounts", Deposited | Withdrawn) as store``. ``events`` is a
-    dataclass, a ``msgspec.Struct`` or a union of them; each event is stored as JSON, with its class name in ``type``.
-    For other formats pass ``serializer`` and ``deserializer`` instead; with none of these, events are bytes. Keys are
-    ``str`` or ``bytes``, unless there is a ``key_serializer``.
+    dataclass, a ``msgspec.Struct``, a pydantic model or a union of them; each event is stored as JSON, with its class
+    name in ``type``. For other formats pass ``serializer`` and ``deserializer`` instead; with none of these, events are
+    bytes. Keys are ``str`` or ``bytes``, unless there is a ``key_serializer``. ``on_malformed`` gets each record that
+    cannot be deserialized, and returns an event in its place, or None to skip it.
+
+    ``load_state`` needs the type ``state`` and ``fold(state, event)``, which returns the next state. The first state is
+    ``state()``, or None if the type allows that. A load that folds ``snapshot_every`` events writes a snapshot. Changes
+    of the code are detected; change ``fold_version`` if the result changes for another reason.
 
     With ``allow_incomplete``, ``load`` returns the events that compaction and deletion have left.
     ``delivery_timeout_ms`` limits the retries of appends and loads. Calls may be concurrent.
@@ -42,6 +49,11 @@ class EventStore(Generic[EventT]):
         serializer: Serializer | None = None,
         deserializer: Deserializer[EventT] | None = None,
         key_serializer: Serializer | None = None,
+        on_malformed: Callable[[ConsumerRecord], EventT | None] | None = None,
+        state: Any = None,
+        fold: Callable[[Any, Any], Any] | None = None,
+        fold_version: str = "",
+        snapshot_every: int = 100,
         allow_incomplete: bool = False,
         compression: CompressionName = "none",
         max_request_size: int = 1048576,
@@ -89,18 +101,33 @@ class EventStore(Generic[EventT]):
         """Wait for the appends that are queued, and close all connections."""
         self._portal.finish(self._client.close())
 
-    def load(self, key: Any, *, after: int = -1) -> History[EventT]:
+    def load(self, key: Any, *, after: int | str = -1) -> History[EventT]:
         """Return the events of a key; with ``after``, only those since a snapshot of that version.
 
-        Raises ``IncompleteHistoryError`` if events may be missing, ``DeserializationError`` and ``KafkaError``.
+        Raises ``IncompleteHistoryError`` if events may be missing or ``after`` is of another history,
+        ``DeserializationError`` and ``KafkaError``.
         """
         return self._portal.run(self._client.load(key, after=after))
 
-    def append(self, key: Any, events: Iterable[EventT], *, expected: int) -> int:
+    def load_state(self, key: Any) -> LoadedState:
+        """Return the fold of all events of a key, from its snapshot if that is valid. Raises as ``load`` does."""
+        return self._portal.run(self._client.load_state(key))
+
+    def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: int | str) -> Version:
         """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version.
 
         Raises ``ConflictError`` if the key has another version: load it and decide again. After
         ``OutcomeUnknownError``, or if the call is cancelled or interrupted, the events may be written. After any other
         error they are not. Without events, this only checks the version.
+
+        If the events are ``NewEvent``s with ids that were appended before, this writes nothing and returns the version
+        of that append, whatever ``expected`` is. It raises ``DuplicateEventError`` if only some of the ids match.
         """
         return self._portal.run(self._client.append(key, events, expected=expected))
+
+    def append_many(self, appends: Iterable[Append[EventT]]) -> list[Version]:
+        """Append to several keys atomically, and return their new versions in the same order.
+
+        Everything else is as in ``append``. ``ConflictError.key`` is the key that has another version.
+        """
+        return self._portal.run(self._client.append_many(appends))

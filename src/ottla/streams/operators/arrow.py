@@ -19,7 +19,7 @@ from typing import Any, Final
 import pyarrow as pa
 from msgspec import Struct
 
-from ottla.formats.python_values import is_model
+from ottla.model.models import is_model
 from ottla.streams.batch import Batch
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.context import reject_coroutine

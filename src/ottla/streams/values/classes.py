@@ -15,7 +15,7 @@ from typing import Any, Final
 
 import msgspec
 
-from ottla.formats.python_values import is_model
+from ottla.model.models import is_model
 from ottla.streams.errors import StateError
 
 State = dict[str, Any]

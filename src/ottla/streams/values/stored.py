@@ -18,10 +18,11 @@ from typing import Any, Final
 import msgspec
 from msgspec.structs import replace
 
-from ottla.formats.python_values import is_model, read_model
+from ottla.formats.python_values import read_model
 from ottla.formats.serdes import JsonSerde, Serde, unchecked
 from ottla.formats.values.decimals import decimal_text
 from ottla.formats.values.json_numbers import ExactFloat, read_float
+from ottla.model.models import is_model
 from ottla.services.errors import is_bad_record
 from ottla.streams.registry_formats import RegistrySerde
 from ottla.streams.values.classes import has_fields, is_secret, state_of

@@ -1,14 +1,15 @@
 """The stored form of events, and the events and classes that a store refuses before it sends anything."""
 
 from dataclasses import dataclass, make_dataclass
+from datetime import date
 from decimal import Decimal
-from typing import Any
+from typing import Annotated, Any, Literal
 
 import msgspec
 import pytest
 from msgspec import Struct
 
-from ottla.client import ConfigError, EventStore, sync
+from ottla.client import Append, ConfigError, EventStore, NewEvent, sync, upgrade_from
 from ottla.formats import serde_of
 from ottla.model.event_classes import EventClasses
 
@@ -61,6 +62,12 @@ def test_classes_that_cannot_be_told_apart_are_refused(events: Any) -> None:
         (None, [], -1, "must be str or bytes"),
         ("k", [], None, "expected an integer"),
         ("k", [], -2, "at least -1"),
+        ("k", [], "41", "not the text of a version"),
+        ("k", [NewEvent(Paid(Decimal(1)), "a"), Paid(Decimal(1))], -1, "some events have an id"),
+        ("k", [NewEvent(Paid(Decimal(1)), "a")] * 2, -1, "the same id"),
+        ("k", [NewEvent(Paid(Decimal(1)), "")], -1, "cannot be empty"),
+        ("k", [NewEvent(Paid(Decimal(1)), headers={"ottla.event.id": b"a"})], -1, "reserved"),
+        ("k", [NewEvent(Paid(Decimal(1)), headers=[(1, b"a")])], -1, "name must be str"),
     ],
 )
 async def test_wrong_appends_are_refused(key: Any, events: Any, expected: Any, message: str) -> None:
@@ -88,3 +95,65 @@ def test_blocking_clients_that_were_not_started_advise_a_plain_with() -> None:
             call()
     producer.close()
     store.close()
+
+
+@pytest.mark.parametrize(
+    ("appends", "message"),
+    [([Append("k", [b""], -1)] * 2, "occurs twice"), ([Append("k", [], -1)], "no events"), (["k"], "list of Append")],
+)
+async def test_wrong_appends_to_several_keys_are_refused(appends: Any, message: str) -> None:
+    with pytest.raises((TypeError, ValueError), match=message):
+        await EventStore(UNUSED, "t").append_many(appends)
+
+
+def to_cents(fields: dict[str, Any]) -> dict[str, Any]:
+    return {"cents": 100 * fields["euros"]} if "euros" in fields else fields
+
+
+@upgrade_from("Added", lambda fields: {"euros": fields["amount"]})
+@upgrade_from("Credited")
+@upgrade_from("Deposited", to_cents)
+@dataclass
+class Deposited:
+    cents: int
+
+
+@pytest.mark.parametrize(
+    "stored",
+    [b'{"type":"Added","amount":2}', b'{"type":"Credited","euros":2}', b'{"type":"Deposited","cents":200}'],
+)
+def test_stores_and_projections_upgrade_old_events(stored: bytes) -> None:
+    for serde in (EventClasses([Deposited, Closed]), serde_of(Deposited | Closed), serde_of(Deposited)):
+        assert serde.deserialize(stored) == Deposited(200)
+
+
+async def test_unfit_upgrades_are_refused() -> None:
+    with pytest.raises(ConfigError, match="upgraded from it: Added"):
+        EventStore(UNUSED, "t", Deposited | make_dataclass("Added", []))
+    always = upgrade_from("A", lambda fields: {"cents": 100 * fields["cents"]})(make_dataclass("A", [("cents", int)]))
+    with pytest.raises(ValueError, match=r"cents would be read as another int"):
+        await EventStore(UNUSED, "t", always).append("k", [always(1)], expected=-1)
+
+
+async def test_pydantic_models_are_events() -> None:
+    pydantic = pytest.importorskip("pydantic")
+    model = pydantic.create_model
+    strict = model("Due", __config__={"extra": "forbid", "strict": True}, day=(date, pydantic.Field(alias="Day")))
+    tagged = model("Tagged", type=(Literal["tag"], "tag"))
+    loose = model("Loose", __config__={"extra": "allow"}, value=(Any, None))
+    holder = make_dataclass("Holder", [("part", loose)])
+    union = strict | tagged | loose | holder
+    due = strict(Day=date(2027, 1, 4))
+    classes = EventClasses([strict, tagged, loose, holder])
+    assert classes.serialize(due) == b'{"type":"Due","Day":"2027-01-04"}'
+    assert classes.serialize(tagged()) == b'{"type":"tag"}'
+    assert serde_of(strict).deserialize(classes.serialize(due)) == due
+    for event in (due, tagged(), loose(more=1), holder(loose(value=[1]))):
+        for serde in (serde_of(union), serde_of(Annotated[union, "discriminator"])):
+            assert classes.deserialize(serde.serialize(event)) == serde.deserialize(classes.serialize(event)) == event
+    for changing in (loose(value=Decimal(1)), loose(more=date(2027, 1, 4))):
+        with pytest.raises(ValueError, match="would be read as str"):
+            await EventStore(UNUSED, "t", union).append("k", [changing], expected=-1)
+        for kind in (union, loose):
+            with pytest.raises(ValueError, match="would be read as str"):
+                serde_of(kind).serialize(changing)

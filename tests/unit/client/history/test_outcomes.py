@@ -4,6 +4,7 @@ import asyncio
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from harness.scripted import TOPIC, TOPIC_ID, ScriptedCluster
 from ottla.client import (
@@ -12,18 +13,20 @@ from ottla.client import (
     ConfigError,
     ConflictError,
     EventStore,
-    KafkaError,
     KafkaTimeoutError,
     OutcomeUnknownError,
     Producer,
     RecordTooLargeError,
     UnsupportedError,
+    Version,
 )
 from ottla.records.batch import read_header
+from ottla.records.reader import read_body, records_of
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
-from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData, KeyRecord
+from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData, KeyRecord, KeyRecordHeader
 from ottla.wire.messages.init_producer_id_response import InitProducerIdResponse
+from ottla.wire.messages.list_transactions_response import ListTransactionsResponse, TransactionState
 from ottla.wire.messages.produce_response import (
     BatchIndexAndErrorMessage,
     PartitionProduceResponse,
@@ -45,7 +48,7 @@ class Leader(ScriptedCluster):
         self.answer_seconds = 0
         self.codes = list(codes)
         self.stored = stored
-        self.timestamp = 0
+        self.headers: list[KeyRecordHeader] = []
         self.produced = asyncio.Event()
         self.handlers[ApiKey.PRODUCE] = self.produce
         self.handlers[ApiKey.FETCH_BY_KEY] = self.history
@@ -53,7 +56,10 @@ class Leader(ScriptedCluster):
 
     def produce(self, _node: int, request: Any) -> ProduceResponse | None:
         self.produced.set()
-        self.timestamp = read_header(request.topic_data[0].partition_data[0].records).max_timestamp
+        batch = request.topic_data[0].partition_data[0].records
+        sent = next(records_of(read_header(batch), read_body(batch, read_header(batch))))
+        if sent.value == self.stored:
+            self.headers = [KeyRecordHeader(key=name.encode(), value=value) for name, value in sent.headers]
         code = self.codes.pop(0) if len(self.codes) > 1 else self.codes[0]
         if code is None:
             return None
@@ -64,7 +70,7 @@ class Leader(ScriptedCluster):
         return ProduceResponse(responses=[TopicProduceResponse(topic_id=TOPIC_ID, partition_responses=[result])])
 
     def history(self, _node: int, _request: Any) -> FetchByKeyResponse:
-        records = [] if self.stored is None else [KeyRecord(value=self.stored, timestamp=self.timestamp)]
+        records = [] if self.stored is None else [KeyRecord(value=self.stored, headers=self.headers)]
         return FetchByKeyResponse(partitions=[KeyPartitionData(topic_id=TOPIC_ID, log_start_offset=0, records=records)])
 
 
@@ -74,7 +80,7 @@ class Leader(ScriptedCluster):
         ([CONFLICT], b"ours", ConflictError),
         ([ErrorCode.NOT_ENOUGH_REPLICAS, CONFLICT], b"ours", ConflictError),
         ([ErrorCode.NOT_LEADER_OR_FOLLOWER, CONFLICT], b"theirs", ConflictError),
-        ([ErrorCode.NOT_LEADER_OR_FOLLOWER, CONFLICT], b"ours", OutcomeUnknownError),  # The producer state was lost.
+        ([ErrorCode.NOT_LEADER_OR_FOLLOWER, CONFLICT], b"ours", None),  # The producer state was lost.
         ([ErrorCode.REQUEST_TIMED_OUT, CONFLICT], None, OutcomeUnknownError),  # The winner's transaction is open.
         ([ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_PRODUCER_ID], None, OutcomeUnknownError),
         ([ErrorCode.REQUEST_TIMED_OUT, ErrorCode.MESSAGE_TOO_LARGE], None, OutcomeUnknownError),
@@ -85,15 +91,14 @@ class Leader(ScriptedCluster):
     ],
 )
 async def test_only_a_certain_failure_is_reported_as_one(
-    codes: list[ErrorCode | None], stored: bytes | None, reported: type
+    codes: list[ErrorCode | None], stored: bytes | None, reported: type | None
 ) -> None:
     async with (
         Leader(*codes, stored=stored) as leader,
         EventStore(leader.bootstrap, TOPIC, delivery_timeout_ms=300) as store,
     ):
-        with pytest.raises(KafkaError) as failure:
-            await store.append("k", [b"ours"], expected=-1)
-        assert type(failure.value) is reported
+        [result] = await asyncio.gather(store.append("k", [b"ours"], expected=-1), return_exceptions=True)
+        assert type(result) is (reported or Version)
 
 
 @pytest.mark.parametrize(
@@ -183,3 +188,33 @@ async def test_a_load_that_waits_for_a_pending_record_delays_no_other() -> None:
         await store.load("other")
         committed.set()
         assert not (await load).pending
+
+
+async def test_a_load_waits_for_the_marker_of_an_append_that_is_committed() -> None:
+    committing = [TransactionState(transactional_id="t", transaction_state="PrepareCommit")] * 3
+
+    def history(node: int, request: Any) -> FetchByKeyResponse:
+        response = leader.history(node, request)
+        [found] = response.partitions
+        if committing:
+            found.records = []
+            found.pending_offset = 0
+        response.partitions.append(KeyPartitionData(partition_index=1, topic_id=TOPIC_ID))
+        return response
+
+    def transactions(*_: Any) -> ListTransactionsResponse:
+        del committing[-1:]
+        return ListTransactionsResponse(transaction_states=list(committing))
+
+    def two_partitions(node: int, request: Any) -> Any:
+        response: Any = one_partition(node, request)
+        for topic in response.topics:
+            topic.partitions.append(replace(topic.partitions[0], partition_index=1))
+        return response
+
+    async with Leader(stored=b"v") as leader:
+        one_partition = leader.handlers[ApiKey.METADATA]
+        leader.handlers[ApiKey.METADATA] = two_partitions
+        leader.handlers |= {ApiKey.FETCH_BY_KEY: history, ApiKey.LIST_TRANSACTIONS: transactions}
+        async with EventStore(leader.bootstrap, TOPIC) as store:
+            assert (await store.load("k")).events == [b"v"]

@@ -1,0 +1,163 @@
+"""A digest of an application's functions and classes, and of everything that they name.
+
+It changes with their code, their fields, and the helpers, constants and closures that they use, but not with comments,
+line numbers, file names or the process. So a snapshot is not trusted after a deployment that has changed its fold.
+The standard library and the libraries that define classes count only by name. In doubt the digest changes, which costs
+one replay.
+"""
+
+import dataclasses
+import re
+import sys
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from enum import Enum
+from functools import cached_property, partial, singledispatchmethod
+from types import CodeType, FunctionType, MethodType, ModuleType
+from typing import Any, Final, ForwardRef, get_args, get_origin, get_type_hints
+
+from msgspec import Struct
+
+from ottla.client._history.version import digest_of
+from ottla.model.event_classes import upgrades_of
+from ottla.model.models import is_model
+
+_LIBRARIES: Final = frozenset({"ottla", "msgspec", "pydantic", "pydantic_core", "attr", "attrs", "typing_extensions"})
+_VALUE_MODULES: Final = frozenset({"builtins", "datetime", "decimal", "fractions", "re", "uuid", "zoneinfo"})
+"""The ``repr`` of their objects is the value."""
+_GENERATED: Final = r"_abc_|__pydantic_|__msgspec_|__class_vars__|__signature__|__private_attributes__|__slotnames__"
+_NOT_BEHAVIOUR: Final = frozenset({"__doc__", "__module__", "__firstlineno__", "__dict__", "__weakref__"})
+PARTS_MAX: Final = 200_000
+"""A fold may name a registry or a cache that leads to the whole program."""
+
+
+def code_digest(root: Any) -> bytes:
+    """Return the digest of a value and of all that it refers to."""
+    texts: list[bytes] = []
+    numbers: dict[int, int] = {}
+    alive = []  # So that no id is used twice.
+    stack = [root]
+    while stack and len(texts) < PARTS_MAX:
+        value = stack.pop()
+        if isinstance(value, type | FunctionType | list | dict) or hasattr(value, "__dict__"):
+            if id(value) in numbers:
+                texts.append(b"@%d" % numbers[id(value)])
+                continue
+            numbers[id(value)] = len(numbers)
+            alive.append(value)
+        text, parts = _describe(value)
+        texts.append(f"{text}/{len(parts)}".encode(errors="backslashreplace"))
+        stack += reversed(parts)
+    return digest_of(texts).encode()
+
+
+def _describe(value: Any) -> tuple[str, list[Any]]:
+    """Return the text of a value without its parts, and the parts."""
+    kind = type(value)
+    if isinstance(value, CodeType):
+        return f"{value.co_code.hex()} {value.co_exceptiontable.hex()} {value.co_names}", list(value.co_consts)
+    if isinstance(value, FunctionType):
+        return value.__name__, list(_function_parts(value))
+    if (origin := get_origin(value)) is not None:
+        return "generic", [origin, *get_args(value)]
+    if isinstance(value, type):
+        return value.__name__, [] if _is_library(value.__module__) else list(_class_parts(value))
+    if isinstance(value, Mapping) and _is_library(kind.__module__):
+        return kind.__name__, [part for item in list(value.items()) for part in item]
+    if isinstance(value, list | tuple | set | frozenset):
+        return kind.__name__, sorted(value, key=_plain_repr) if isinstance(value, set | frozenset) else list(value)
+    if (wrapped := _wrapped(value)) is not None:
+        return kind.__name__, wrapped
+    return _describe_object(value)
+
+
+def _describe_object(value: Any) -> tuple[str, list[Any]]:
+    kind = type(value)
+    if isinstance(value, Enum):
+        return value.name, [kind, value.value]
+    if isinstance(value, ModuleType):
+        return value.__name__, []
+    if kind.__module__ in _VALUE_MODULES or isinstance(value, ForwardRef):
+        return _plain_repr(value), []
+    if isinstance(value, Struct):
+        return "object", [kind, *(getattr(value, name, None) for name in value.__struct_fields__)]
+    if dataclasses.is_dataclass(value):
+        return "object", [kind, *(getattr(value, field.name, None) for field in dataclasses.fields(value))]
+    if _is_library(kind.__module__):
+        # As for a logger or a registry's client, whose attributes differ between processes.
+        return kind.__name__, []
+    slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ()) if name[:2] != "__"]
+    return "object", [kind, getattr(value, "__dict__", None), *(getattr(value, name, None) for name in slots)]
+
+
+def _wrapped(value: Any) -> list[Any] | None:
+    """Return the functions and arguments inside a wrapper of the standard library's; None for any other value."""
+    if isinstance(value, MethodType):
+        return [value.__func__, value.__self__]
+    if isinstance(value, partial):
+        return [value.func, value.args, value.keywords]
+    if isinstance(value, property):
+        return [value.fget, value.fset]
+    if isinstance(value, cached_property):
+        return [value.func]
+    if isinstance(value, singledispatchmethod):
+        return [value.dispatcher]
+    if not _is_library(type(value).__module__) or isinstance(value, ModuleType):
+        return None
+    # Static and class methods, cached functions, and aliases from a `type` statement.
+    return [getattr(value, name) for name in ("__wrapped__", "__value__") if hasattr(value, name)] or None
+
+
+def _function_parts(function: FunctionType) -> Iterator[Any]:
+    yield from (vars(function).get(name) for name in ("__wrapped__", "registry"))  # The latter of singledispatch.
+    if _is_library(function.__globals__.get("__name__")):
+        return
+    yield from (function.__code__, function.__defaults__, function.__kwdefaults__)
+    names = list(dict.fromkeys(_names(function.__code__)))
+    used = [function.__globals__[name] for name in names if name in function.__globals__]
+    for cell in function.__closure__ or ():
+        with suppress(ValueError):  # The variable is not assigned yet.
+            used.append(cell.cell_contents)
+    modules = set()
+    for value in used:  # It grows by the attributes of modules, as in `rules.fees.monthly`.
+        if isinstance(value, ModuleType) and not _is_library(value.__name__) and value not in modules:
+            modules.add(value)
+            used.extend(vars(value)[name] for name in names if name in vars(value))
+        yield value
+
+
+def _names(code: CodeType) -> Iterator[str]:
+    yield from code.co_names
+    for constant in code.co_consts:
+        if isinstance(constant, CodeType):
+            yield from _names(constant)
+
+
+def _class_parts(kind: Any) -> Iterator[Any]:
+    yield kind.__bases__
+    try:
+        yield get_type_hints(kind, include_extras=True)
+    except Exception:
+        yield [getattr(base, "__annotations__", None) for base in kind.__mro__ if not _is_library(base.__module__)]
+    yield upgrades_of(kind)
+    if is_model(kind):
+        for name, field in kind.model_fields.items():
+            yield name, field.annotation, field.default, field.default_factory, field.alias, field.metadata
+    elif issubclass(kind, Struct):
+        yield kind.__struct_encode_fields__, kind.__struct_config__.tag
+        yield [getattr(default, "factory", default) for default in kind.__struct_defaults__]
+    elif dataclasses.is_dataclass(kind):
+        yield [(field.name, field.default, field.default_factory) for field in dataclasses.fields(kind)]
+    for name, member in list(vars(kind).items()):
+        is_cache = issubclass(kind, Enum) and name == "_value2member_map_"
+        if name not in _NOT_BEHAVIOUR and not is_cache and not re.match(_GENERATED, name) and "annotat" not in name:
+            yield name, member
+
+
+def _is_library(module: str | None) -> bool:
+    package = (module or "").partition(".")[0]
+    return package in _LIBRARIES or (package in sys.stdlib_module_names and package != "__main__")
+
+
+def _plain_repr(value: Any) -> str:
+    return re.sub(r" at 0x[0-9a-fA-F]+", "", repr(value)) if not isinstance(value, str | bytes) else repr(value)

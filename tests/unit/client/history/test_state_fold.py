@@ -1,0 +1,185 @@
+"""Which changes of a program outdate its snapshots, and which states get one."""
+
+import os
+import subprocess
+import sys
+from collections import defaultdict
+from dataclasses import dataclass, make_dataclass
+from datetime import UTC, datetime, timedelta, timezone
+from decimal import Decimal
+from types import ModuleType
+from typing import Any
+
+import pytest
+
+from ottla.client import ConfigError, EventStore
+from ottla.client._history.state_fold import StateFold
+
+PROGRAM = """
+import enum, functools, logging
+from dataclasses import dataclass, field
+from decimal import Decimal
+from msgspec import Struct
+from ottla.client import upgrade_from
+from ottla.client._history.state_fold import StateFold
+
+logger = logging.getLogger("bank")
+RATES = {"eur": Decimal("1.1"), "tags": {"a", "b", "c", "d"}}
+
+class Tier(enum.Enum):
+    GOLD = "gold"
+
+@upgrade_from("Old", lambda fields: fields | {"amount": 5})
+class Paid(Struct):
+    amount: int = 6
+
+@dataclass
+class Limits:
+    daily: int = 7
+
+@dataclass
+class Account:
+    balance: int = 0
+    tier: Tier = Tier.GOLD
+    limits: "Limits | None" = None
+    log: list[int] = field(default_factory=list)
+
+    @property
+    def fee(self):
+        return 8
+
+@functools.cache
+def rounded(amount, digits=2):
+    return round(amount, digits)
+
+@functools.singledispatch
+def bonus(event):
+    return 0
+
+@bonus.register(Paid)
+def _(event):
+    return 9
+
+def make(factor):
+    def fold(state, event):
+        logger.debug("folding")
+        state.balance += factor * rounded(sum(RATES[name] for name in ["eur"])) - state.fee + bonus(event)
+        return state
+    return fold
+
+digest = StateFold(Account, make(3), inputs=(Paid,)).digest
+"""
+MODELS = """
+from pydantic import BaseModel, Field, field_validator
+
+class Account(BaseModel):
+    balance: int = Field(0, ge=-10)
+    log: list[int] = Field(default_factory=list)
+
+    @field_validator("balance")
+    @classmethod
+    def positive(cls, value):
+        return abs(value)
+
+models = StateFold(Account, make(3), inputs=(Paid,))
+assert models.deserialize(models.serialize(Account(balance=1))) == Account(balance=1)
+digest += models.digest
+"""
+CHANGES = [
+    ("balance +=", "balance -="),
+    ('"1.1"', '"1.2"'),
+    ('"gold"', '"golden"'),
+    ('"amount": 5', '"amount": 4'),
+    ("int = 6", "int = 4"),
+    ("int = 7", "int = 4"),
+    ("daily", "weekly"),
+    ("balance: int", "balance: float"),
+    ("return 8", "return 4"),
+    ("digits=2", "digits=4"),
+    ("round(amount", "pow(amount"),
+    ("return 9", "return 4"),
+    ("make(3)", "make(4)"),
+]
+
+
+def digest_of(program: str, monkeypatch: pytest.MonkeyPatch, name: str = "bank") -> bytes:
+    module = ModuleType(name)
+    monkeypatch.setitem(sys.modules, name, module)
+    exec(program, vars(module))
+    digest: bytes = module.digest
+    return digest
+
+
+def test_each_change_of_behaviour_changes_the_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+    digest = digest_of(PROGRAM, monkeypatch)
+    assert digest_of("# A comment.\n" + PROGRAM, monkeypatch, "moved") == digest
+    for old, new in CHANGES:
+        assert digest_of(PROGRAM.replace(old, new), monkeypatch) != digest, old
+
+
+@pytest.mark.slow
+def test_processes_agree_on_the_digest(monkeypatch: pytest.MonkeyPatch) -> None:
+    pytest.importorskip("pydantic")
+    program = PROGRAM + MODELS
+    digest = digest_of(program, monkeypatch)
+    command = [sys.executable, "-c", f"{program}\nprint(digest.decode(), end='')"]
+    assert subprocess.check_output(command, env=os.environ | {"PYTHONHASHSEED": "7"}) == digest
+    assert digest_of(program.replace("abs(value)", "value"), monkeypatch) != digest
+
+
+@dataclass
+class Cart:
+    items: list[int]
+
+
+def with_attribute() -> Cart:
+    cart = Cart([])
+    vars(cart)["total"] = 0
+    return cart
+
+
+def keep(state: Any, _event: Any) -> Any:
+    return state
+
+
+@pytest.mark.parametrize(
+    ("kind", "state", "message"),
+    [
+        (dict[str, Decimal], {"a": Decimal("1.50")}, None),
+        (tuple[set[str], datetime, Cart], ({"a", "b"}, datetime(2027, 1, 4, tzinfo=UTC), Cart([1])), None),
+        (dict[str, int], defaultdict(int), "dict, not as defaultdict"),
+        (dict, {1: 2}, "str, not as int"),
+        (float, 1, "float, not as int"),
+        (float, float("inf"), "NoneType, not as float"),
+        (list[list[int]], [[]] * 2, "the same object"),
+        (datetime, datetime(2027, 1, 4, tzinfo=timezone(timedelta(hours=1), "CET")), "another datetime"),
+        (Cart, with_attribute(), "other items or attributes"),
+        (Cart, Cart([object()]), "unsupported"),  # type: ignore[list-item]  # a fold's mistake
+    ],
+)
+def test_only_a_state_that_is_read_back_exactly_is_serialized(kind: Any, state: Any, message: str | None) -> None:
+    fold = StateFold(kind | None, keep, inputs=())
+    if message is None:
+        assert fold.deserialize(fold.serialize(state)) == state
+    else:
+        with pytest.raises(ValueError, match=message):
+            fold.serialize(state)
+
+
+@pytest.mark.parametrize(
+    ("options", "message"),
+    [
+        ({"state": int}, "together"),
+        ({"fold": keep}, "together"),
+        ({"state": make_dataclass("Account", [("owner", str)]), "fold": keep}, "defaults for all fields"),
+        ({"state": int, "fold": keep, "allow_incomplete": True}, "all events"),
+    ],
+)
+def test_unfit_folds_are_refused(options: dict[str, Any], message: str) -> None:
+    with pytest.raises(ConfigError, match=message):
+        EventStore("127.0.0.1:1", "t", **options)
+
+
+def test_a_fold_must_return_the_state() -> None:
+    with pytest.raises(TypeError, match="must return the state"):
+        StateFold(list, list.append, inputs=()).apply([], [1])
