@@ -328,7 +328,7 @@ def event_store(topic: Topic) -> Rows:
     if b'"type":"Event"' not in (topic.records[0].value or b""):
         raise NotReadable
     codec, _ = event_codec(topic.case)
-    events = asyncio.run(codec.decode(list(topic.batch())))
+    events, _ = asyncio.run(codec.decode(list(topic.batch())))
     return [(parsed(record.key or b""), asdict(event)) for record, event in zip(topic.records, events, strict=True)]
 
 
