@@ -85,6 +85,7 @@ nav:
       - Exactly once: clients/exactly-once.md
       - Replay a topic: clients/replay.md
       - Work queues: clients/work-queues.md
+      - Run a function as a worker: clients/work-command.md
       - Avro, JSON Schema, Protobuf: clients/schemas.md
       - Schema registry: clients/registry.md
       - Data contracts: clients/data-contracts.md

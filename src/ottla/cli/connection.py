@@ -82,13 +82,18 @@ class Connection(Struct, frozen=True, kw_only=True):
 
     def share_consumer(self, **arguments: Any) -> "ShareConsumer":
         """Return a share consumer. ``arguments`` come from the command line and override the settings."""
-        from ottla.cli.output.printing import say
         from ottla.client import ShareConsumer
+
+        return ShareConsumer(**(self.share_consumer_options() | arguments))
+
+    def share_consumer_options(self) -> dict[str, Any]:
+        """Return the arguments of a share consumer, asynchronous or blocking."""
+        from ottla.cli.output.printing import say
 
         for name in OF_CONSUMER_GROUPS:
             if name in self.config:
                 say(f"warning: {name} has no effect on a member of a share group")
-        return ShareConsumer(**(self._options("share consumer", without=OF_CONSUMER_GROUPS) | arguments))
+        return self._options("share consumer", without=OF_CONSUMER_GROUPS)
 
     def producer(self, **arguments: Any) -> "Producer":
         """Return a producer. ``arguments`` come from the command line and override the settings."""

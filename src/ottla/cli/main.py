@@ -50,6 +50,7 @@ COMMANDS: Final = {
     "topic": ("ottla.cli.commands.topic", "Create, list, describe, alter, trim and delete topics."),
     "txn": ("ottla.cli.commands.txn", "Inspect transactions; find hanging ones."),
     "user": ("ottla.cli.commands.user", "Manage SCRAM users; show the principal of a certificate."),
+    "work": ("ottla.cli.commands.work", "Run a function for each job of a work queue."),
 }
 
 

@@ -149,6 +149,16 @@ def duration_seconds(text: str) -> float:
     return sum(int(number) * units[unit] for number, unit in re.findall(r"([0-9]+)([a-z]+)", text))
 
 
+def duration_ms(_ctx: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
+    """Parse a duration such as ``1d12h`` or ``250ms`` to milliseconds. The callback of click options."""
+    from ottla.operations.positions import parse_duration
+
+    try:
+        return None if text is None else parse_duration(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+
+
 def parse_moment(text: str, option: str) -> int:
     """Return the milliseconds of an option that names a time. Raises ``click.BadParameter``."""
     from ottla.operations.positions import parse_time

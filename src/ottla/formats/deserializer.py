@@ -3,13 +3,12 @@
 from collections.abc import Callable
 from functools import partial
 from typing import Any
-from uuid import UUID
 
 from ottla.formats.avro_bytes import with_bytes_form
 from ottla.formats.contracts.enforcement import with_read_rules
 from ottla.formats.framing import Headers, Part
 from ottla.formats.python_values import object_maker, read_model
-from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
+from ottla.formats.registry.cache import SchemaCache
 from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, topic_subject
 from ottla.formats.values.json_numbers import decode_json, exceeds_double, json_decoder
@@ -62,22 +61,7 @@ class SchemaDeserializer:
         """Return the function that reads the keys or the values of a topic's records, given with their headers. It
         never blocks: it raises ``SchemaNeeded``."""
         subject = self._subject or (None if topic is None else topic_subject(topic, part))
-        # Why a schema could not be fetched. The next read raises that, and the one after it asks the registry again.
-        failures: dict[int | UUID, Exception] = {}
-
-        def fetch(name: int | UUID) -> None:
-            try:
-                self._cache.load(name, subject)
-            except Exception as error:
-                failures[name] = error
-
-        def schema_of(name: int | UUID) -> RegisteredSchema:
-            schema = self._cache.find(name, subject)
-            if schema is None:
-                raise failures.pop(name, None) or SchemaNeeded(name, partial(fetch, name))
-            return schema
-
-        return partial(SchemaReaders(schema_of, self._compile_reader).read_record, part)
+        return partial(SchemaReaders(self._cache.lookup(subject), self._compile_reader).read_record, part)
 
 
 def reader_of(schema: RegisteredSchema, message: Message = (), kind: Any = None, *, for_json: bool = False) -> Read:

@@ -108,12 +108,12 @@ def read_indexes(data: bytes) -> tuple[tuple[int, ...], bytes]:
     if data[:1] == b"\0":
         return (0,), data[1:]
     try:
-        count, at = _read_zigzag(data, 0)
+        count, at = read_zigzag(data, 0)
         if not 0 <= count <= INDEXES_MAX:
             raise ValueError(f"the value has no valid Protobuf message index: it begins with {data[:8]!r}")
         indexes = []
         for _ in range(count):
-            number, at = _read_zigzag(data, at)
+            number, at = read_zigzag(data, at)
             indexes.append(number)
     except IndexError:
         raise ValueError("the value ends within its Protobuf message index") from None
@@ -129,7 +129,7 @@ def _write_zigzag(number: int) -> bytes:
     return bytes([*written, rest])
 
 
-def _read_zigzag(data: bytes, start: int) -> tuple[int, int]:
+def read_zigzag(data: bytes, start: int) -> tuple[int, int]:
     """Return a zigzag varint and the position after it. Raises ``ValueError`` and ``IndexError``."""
     number = 0
     for size in range(_VARINT_BYTES_MAX):

@@ -19,6 +19,7 @@ from ottla.cli.options import (
     byte_rate,
     confirm,
     connection_options,
+    duration_ms,
     output_option,
     parse_moment,
     setting_values,
@@ -113,15 +114,6 @@ def store_options(function: CommandT) -> CommandT:
     return located  # type: ignore[return-value]
 
 
-def _duration(_ctx: click.Context, _parameter: click.Parameter, value: str | None) -> int | None:
-    from ottla.operations.positions import parse_duration
-
-    try:
-        return None if value is None else parse_duration(value)
-    except ValueError as error:
-        raise click.BadParameter(str(error)) from None
-
-
 def keep_options(function: CommandT) -> CommandT:
     """The rules for the restore points that stay: the parameter ``keep`` of the command."""
 
@@ -131,7 +123,7 @@ def keep_options(function: CommandT) -> CommandT:
         "--older-than",
         "within_ms",
         metavar="DURATION",
-        callback=_duration,
+        callback=duration_ms,
         help="Remove only restore points older than this, such as 30d.",
     )
     @click.option("--keep-hourly", type=Number(1), help="Keep the last restore point of this many hours.")
@@ -188,7 +180,7 @@ def command() -> None:
     "--interval",
     "interval_ms",
     metavar="DURATION",
-    callback=_duration,
+    callback=duration_ms,
     help="With --follow: the time between restore points.  [default: 1m]",
 )
 @click.option(
@@ -201,7 +193,7 @@ def command() -> None:
     default="2m",
     show_default=True,
     metavar="DURATION",
-    callback=_duration,
+    callback=duration_ms,
     help="Give up after the cluster has failed for this long.",
 )
 @click.option("--no-metric", is_flag=True, help="Write nothing to the cluster: no metric, and no health check.")

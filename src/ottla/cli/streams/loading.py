@@ -1,16 +1,13 @@
 """Imports the application that a command line names: ``MODULE[:APP]`` or ``FILE.py[:APP]``."""
 
-import sys
 from collections.abc import Callable
 from contextlib import suppress
 from contextvars import Context
-from importlib import import_module
-from importlib.util import module_from_spec, spec_from_file_location
-from pathlib import Path
 from types import ModuleType
 
 import click
 
+from ottla.cli.user_modules import import_source, split_target
 from ottla.streams.app import App, run_interceptor
 
 
@@ -28,39 +25,14 @@ def with_application(target: str, act: Callable[[App, int | None], None]) -> Non
         Context().run(act, app, processes)  # In which ``App.run`` is not intercepted.
         raise _Handled
 
-    source, _, attribute = target.rpartition(":") if ":" in target else (target, "", "")
+    source, attribute = split_target(target)
     with suppress(_Handled):
         token = run_interceptor.set(intercept)
         try:
-            module = _import_file(Path(source)) if source.endswith(".py") else _import_module(source)
+            module = import_source(source)
         finally:
             run_interceptor.reset(token)
         act(_application_of(module, source, attribute), None)
-
-
-def _import_file(path: Path) -> ModuleType:
-    if not path.is_file():
-        raise click.UsageError(f"the file {path} does not exist")
-    name = "__streams_application__" if path.stem in sys.modules else path.stem
-    spec = spec_from_file_location(name, path)
-    assert spec is not None
-    assert spec.loader is not None
-    sys.path.insert(0, str(path.resolve().parent))
-    module = sys.modules[name] = module_from_spec(spec)
-    spec.loader.exec_module(module)
-    return module
-
-
-def _import_module(name: str) -> ModuleType:
-    if not all(part.isidentifier() for part in name.split(".")):
-        raise click.UsageError(f"{name!r} is neither the name of a module nor a .py file")
-    sys.path.insert(0, str(Path.cwd()))
-    try:
-        return import_module(name)
-    except ModuleNotFoundError as error:
-        if not f"{name}.".startswith(f"{error.name}."):
-            raise  # One of the module's own imports has failed.
-        raise click.UsageError(f"there is no module {name!r} in the working directory or on sys.path") from None
 
 
 def _application_of(module: ModuleType, source: str, attribute: str) -> App:

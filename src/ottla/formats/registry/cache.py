@@ -20,7 +20,7 @@ from typing import Final, TypeVar
 from uuid import UUID
 
 from ottla.formats.framing import FRAME_BYTES, Headers, Part, framed, has_schema_header, may_have_prefix, unframe
-from ottla.formats.registry.readers import locate
+from ottla.formats.registry.readers import SchemaOf, locate
 from ottla.formats.registry.rest import NOT_FOUND, SCHEMA_NOT_FOUND
 from ottla.formats.registry_client import (
     SCHEMAS_MAX,
@@ -104,6 +104,26 @@ class SchemaCache:
             _put(self._schemas, key, schema, SCHEMAS_MAX)
             self._unknown.pop(key, None)
         return schema
+
+    def lookup(self, subject: str | None) -> SchemaOf:
+        """Return a function that finds schemas without blocking. It raises ``SchemaNeeded``, whose ``fetch`` never
+        raises."""
+        # Why a schema could not be fetched. The next read raises that, and the one after it asks the registry again.
+        failures: dict[int | UUID, Exception] = {}
+
+        def fetch(name: int | UUID) -> None:
+            try:
+                self.load(name, subject)
+            except Exception as error:
+                failures[name] = error
+
+        def schema_of(name: int | UUID) -> RegisteredSchema:
+            schema = self.find(name, subject)
+            if schema is None:
+                raise failures.pop(name, None) or SchemaNeeded(name, partial(fetch, name))
+            return schema
+
+        return schema_of
 
     def was_unknown(self, key: SchemaKey, seconds: float) -> bool:
         """Return True if the registry has said within the last ``seconds`` that it does not have a schema."""

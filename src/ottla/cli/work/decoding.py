@@ -1,0 +1,150 @@
+"""Decodes the key or the value of a job as the type that a handler declares, whichever way it was written.
+
+Bytes that name a registered schema are read with it, and all others with ``serde_of``. Nothing here blocks.
+"""
+
+from collections.abc import Callable, Mapping
+from functools import cache, partial
+from types import NoneType
+from typing import Annotated, Any, Final, Union, get_origin
+
+import msgspec
+
+from ottla.client import RejectRecord
+from ottla.formats.contracts.enforcement import with_read_rules
+from ottla.formats.deserializer import Read, reader_of
+from ottla.formats.detection.detector import names_schema
+from ottla.formats.framing import Headers, Part, read_zigzag
+from ottla.formats.python_values import object_maker
+from ottla.formats.registry.cache import SchemaCache, SchemaNeeded, UnknownSchemaError
+from ottla.formats.registry.readers import Message, SchemaReaders
+from ottla.formats.registry_client import RegisteredSchema, RegistryClientError, topic_subject
+from ottla.formats.serdes import serde_of
+from ottla.formats.values.json_numbers import decode_json, json_decoder
+from ottla.model.event_classes import is_event_class, members_of
+from ottla.model.models import is_model
+
+_NUMBERS: Final = (int, float, bool)
+_NUMBER_BYTES: Final = 8
+
+
+class NoRegistryError(Exception):
+    """A job names a schema, and the command knows no registry. That is not the job's fault."""
+
+
+_NOT_THE_JOB: Final = (SchemaNeeded, NoRegistryError, RegistryClientError, OSError, ImportError, MemoryError)
+
+
+class Decoder:
+    """Decodes keys or values as ``kind``. Raises ``TypeError`` for a type that cannot be decoded."""
+
+    def __init__(self, part: Part, kind: Any, schemas: SchemaCache | None) -> None:
+        members = members_of(kind)
+        self.allows_null = NoneType in members or kind is Any
+        members = [member for member in members if member is not NoneType]
+        if not members:
+            raise TypeError("None is not the type of a job")
+        self._kind: Any = Union[tuple(members)]  # noqa: UP007 - made at run time
+        self._part = part
+        self._type_name = " | ".join(getattr(member, "__name__", str(member)) for member in members)
+        self._schemas = schemas
+        self._read_plain = _plain_reader(self._kind, kind)
+        self._readers_of = cache(self._topic_readers)
+
+    def decode(self, topic: str, data: bytes, headers: Headers) -> Any:
+        """Return the object. Raises ``RejectRecord`` if the bytes do not fit, and ``_NOT_THE_JOB``."""
+        try:
+            return self._read(topic, data, headers)
+        except Exception as error:  # Of any kind: fastavro raises whatever the bytes lead to.
+            if not _is_mismatch(error):
+                raise
+            raise self.rejection(str(error) or type(error).__name__) from None
+
+    def rejection(self, reason: str) -> RejectRecord:
+        return RejectRecord(f"the {self._part} is not a valid {self._type_name}: {reason}")
+
+    def _read(self, topic: str, data: bytes, headers: Headers) -> Any:
+        if self._kind is bytes or not names_schema(self._part, data, headers):
+            return self._read_plain(data)
+        try:
+            return self._readers_of(topic).read_record(self._part, data, headers)
+        except Exception as error:
+            # Java's numbers can begin like the id of a schema.
+            may_be_number = self._kind in _NUMBERS and len(data) == _NUMBER_BYTES
+            if may_be_number and (isinstance(error, NoRegistryError) or _is_mismatch(error)):
+                return self._read_plain(data)
+            raise
+
+    def _topic_readers(self, topic: str) -> SchemaReaders[Any]:
+        schemas = self._schemas
+        if schemas is None:
+            raise NoRegistryError(f"the {self._part} names a registered schema: pass --registry URL")
+        subject = topic_subject(topic, self._part)
+        return SchemaReaders(schemas.lookup(subject), with_read_rules(self._schema_reader))
+
+    def _schema_reader(self, schema: RegisteredSchema, message: Message) -> Read:
+        members = members_of(self._kind)
+        if len(members) > 1 and all(map(is_event_class, members)):
+            return _union_reader(members, schema, message, self._read_plain)
+        return reader_of(schema, message, None if self._kind is Any else self._kind)
+
+
+def _is_mismatch(error: Exception) -> bool:
+    return isinstance(error, UnknownSchemaError) or not isinstance(error, _NOT_THE_JOB)
+
+
+def _plain_reader(kind: Any, declared: Any) -> Read:
+    """Return the reader of bytes without a schema. ``kind`` is ``declared`` without ``None``."""
+    if kind in _NUMBERS:
+        return partial(_read_number, json_decoder(kind), serde_of(kind).deserialize)
+    if hasattr(kind, "FromString"):
+        return kind.FromString  # type: ignore[no-any-return]
+    if get_origin(declared) is Annotated and all(map(is_model, members_of(kind))):
+        from pydantic import TypeAdapter
+
+        # The discriminator may be another field than ``type``.
+        return TypeAdapter(declared).validate_json
+    return serde_of(kind).deserialize
+
+
+def _read_number(read_text: Read, read_binary: Read, data: bytes) -> Any:
+    """Read a number as `ottla produce` writes it, or else as Java and ``serde_of`` do."""
+    if data.isascii() and data.decode().strip().isprintable():
+        return read_text(data)
+    return read_binary(data)
+
+
+def _union_reader(classes: list[Any], schema: RegisteredSchema, message: Message, read_json: Read) -> Read:
+    """Return the reader that chooses a class by the name of the record, or else as in JSON without a schema."""
+    makers: Mapping[str, Callable[[Any], Any]] = {kind.__name__: object_maker(kind) for kind in classes}
+    read = reader_of(schema, message)
+    name_of = _record_names(schema, message)
+
+    def read_member(payload: bytes) -> Any:
+        value = read(payload)
+        make = makers.get(name_of(payload))
+        if make is not None:
+            return make(value)
+        return read_json(payload if schema.type == "JSON" else msgspec.json.encode(value))
+
+    return read_member
+
+
+def _record_names(schema: RegisteredSchema, message: Message) -> Callable[[bytes], str]:
+    """Return the function that tells the unqualified name of a valid payload's record."""
+    if schema.type == "AVRO":
+        from ottla.formats.avro_schema import parse_avro
+
+        declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
+        if declared.branches:
+            return lambda payload: declared.branches[read_zigzag(payload, 0)[0]].short_name
+        name = declared.short_name
+    elif schema.type == "PROTOBUF":
+        from ottla.formats.proto.descriptor_reader import proto_names
+        from ottla.formats.proto.indexes import message_at
+
+        name = message_at(proto_names(schema.text, schema.references).file, message).rpartition(".")[2]
+    else:
+        document = decode_json(schema.text.encode())
+        name = str(document.get("title", "")) if isinstance(document, dict) else ""
+    return lambda _payload: name
