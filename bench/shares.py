@@ -7,6 +7,9 @@ unmeasured rounds for its JIT compiler.
 
 Only acknowledgements are written. "apache-sync" has `flush.messages=1` on `__share_group_state`, and so the durability
 of "ottla-default"; "ottla-never" has that of "apache". The brokers take turns, with another one first in each round.
+
+`--clients asyncio threads` measures `ShareConsumer.run` instead, with a process for each consumer (share_worker.py).
+With --earlier, that release's workers run on its broker.
 """
 
 from __future__ import annotations
@@ -14,6 +17,7 @@ from __future__ import annotations
 import argparse
 import itertools
 import os
+import subprocess
 import sys
 import tempfile
 import threading
@@ -37,12 +41,12 @@ from harness.processes import wait_until  # noqa: E402
 from harness.raw import build_batch, retry  # noqa: E402
 from harness.wire import send  # noqa: E402
 from loads import Throughput  # noqa: E402
-from measure import APACHE_SYNC, PARTITIONS, PRODUCE_KINDS, Bench, Values  # noqa: E402
+from measure import APACHE_SYNC, EARLIER, PARTITIONS, PRODUCE_KINDS, Bench, Values  # noqa: E402
 from ottla.client import ConfigResource  # noqa: E402
 from ottla.client.sync import Admin  # noqa: E402
 from ottla.operations.errors import raise_first  # noqa: E402
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData  # noqa: E402
-from runs import RunFailed, add_warm_up_options, wait_for_jit  # noqa: E402
+from runs import RunFailed, add_earlier_option, add_warm_up_options, in_checkout, wait_for_jit  # noqa: E402
 
 TOPIC = "jobs"
 STATE_TOPIC = ConfigResource("topic", "__share_group_state")
@@ -50,6 +54,7 @@ RECORD_BYTES = 100
 BATCH_RECORDS = 150
 """About 16 KB, the default of Java's producer. A broker hands out whole batches."""
 PRODUCE_VERSION = 9
+CLIENTS = ("confluent", "asyncio", "threads")
 QUICK_JOIN = {
     "group.share.min.heartbeat.interval.ms": "250",
     "group.share.heartbeat.interval.ms": "250",
@@ -97,6 +102,45 @@ class Consumers:
                 raise errors[0]
 
 
+class Workers:
+    """As `Consumers`, with a process for each member."""
+
+    def __init__(self, command: list[str], count: int) -> None:
+        self.received = [0] * count
+        self._command = command
+        self._processes: list[subprocess.Popen[str]] = []
+
+    @contextmanager
+    def running(self) -> Iterator[None]:
+        with ExitStack() as stack:
+            for _ in self.received:
+                process = subprocess.Popen(self._command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+                self._processes.append(stack.enter_context(process))
+                stack.callback(process.kill)
+            wait_until(lambda: all(self._counts()), seconds=60, what="jobs at every worker")
+            yield
+            self.received = [int(process.communicate(timeout=60)[0]) for process in self._processes]
+
+    def load(self, seconds: float) -> Throughput:
+        before = sum(self._counts())
+        began = time.monotonic()
+        time.sleep(seconds)
+        return Throughput(records=sum(self._counts()) - before, seconds=time.monotonic() - began)
+
+    def _counts(self) -> list[int]:
+        for process in self._processes:
+            print(file=process.stdin, flush=True)
+        return [int(process.stdout.readline()) for process in self._processes]
+
+
+def members(bench: Bench, kind: str, client: str, group: str, count: int) -> Consumers | Workers:
+    bootstrap = bench.node(kind).bootstrap
+    if client == "confluent":
+        return Consumers(bootstrap, group, count)
+    command = [sys.executable, str(HERE / "share_worker.py"), client, bootstrap, TOPIC, group]
+    return Workers(in_checkout(bench.earlier if kind in EARLIER.values() else HERE.parent, command), count)
+
+
 def start(bench: Bench, kind: str, records: int) -> None:
     """Start a node, and write the backlog."""
     node = bench.nodes[kind] = bench.make(kind, kind)
@@ -116,11 +160,11 @@ def start(bench: Bench, kind: str, records: int) -> None:
         connection.produce(TOPIC, 0, batch)
 
 
-def measure(bench: Bench, kind: str, *, count: int) -> Values:
+def measure(bench: Bench, kind: str, *, count: int, client: str = "confluent") -> Values:
     """Measure a new group with `count` consumers. Raises `RunFailed` if the broker counts other records."""
     bootstrap = bench.node(kind).bootstrap
     group = names.unique("workers")
-    consumers = Consumers(bootstrap, group, count)
+    consumers = members(bench, kind, client, group, count)
     with Admin(bootstrap) as admin:
         raise_first(admin.alter_configs({ConfigResource("group", group): {"share.auto.offset.reset": "earliest"}}))
         with consumers.running():
@@ -149,11 +193,12 @@ def run(bench: Bench, options: argparse.Namespace, samples: Samples) -> None:
         _warm_up_jvm(bench, options)
     for number in range(options.rounds):
         first = number % len(kinds)
-        for count in options.consumers:
+        for client, count in itertools.product(options.clients, options.consumers):
+            line = f"consumers: {count}" if client == "confluent" else f"{client} workers: {count}"
             for kind in (*kinds[first:], *kinds[:first]):
-                values = measure(bench, kind, count=count)
-                print(f"{count:3} {kind:14}{values['records_per_second']:12,.0f} records/s", flush=True)
-                samples.add(f"consumers: {count}", kind, values)
+                values = measure(bench, kind, count=count, client=client)
+                print(f"{line:22}{kind:16}{values['records_per_second']:12,.0f} records/s", flush=True)
+                samples.add(line, kind, values)
                 samples.save(options.save, versions)
 
 
@@ -173,14 +218,24 @@ def main() -> None:
     parser.add_argument("--seconds", type=float, default=10, help="the length of a round")
     parser.add_argument("--records", type=int, default=18_000_000, help="the backlog, which must outlast a round")
     parser.add_argument("--consumers", type=int, nargs="+", default=[1, 20])
-    parser.add_argument("--kinds", nargs="+", choices=PRODUCE_KINDS, default=PRODUCE_KINDS)
+    parser.add_argument("--clients", nargs="+", choices=CLIENTS, default=CLIENTS[:1])
+    parser.add_argument("--kinds", nargs="+", choices=(*PRODUCE_KINDS, *EARLIER.values()), help="(default: all)")
+    add_earlier_option(parser)
     add_warm_up_options(parser, seconds=0.5)
     add_save_option(parser)
     options = parser.parse_args()
+    options.kinds = options.kinds or [*PRODUCE_KINDS, *(EARLIER.values() if options.earlier else ())]
+    if not options.earlier and any(kind in EARLIER.values() for kind in options.kinds):
+        parser.error("--earlier says where the earlier version is")
     samples = Samples()
     with tempfile.TemporaryDirectory(prefix="ottla-bench-") as scratch:
         bench = Bench(
-            Path(scratch), scale=1, seconds=options.seconds, warm_up_seconds=options.warm_up, warm_up_seconds_max=0
+            Path(scratch),
+            scale=1,
+            seconds=options.seconds,
+            warm_up_seconds=options.warm_up,
+            warm_up_seconds_max=0,
+            earlier=options.earlier,
         )
         with closing(bench):
             run(bench, options, samples)
