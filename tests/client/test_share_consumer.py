@@ -10,7 +10,9 @@ import sys
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
+from itertools import islice
 from typing import Any
 
 import pytest
@@ -30,6 +32,7 @@ from ottla.client import (
     TopicPartition,
     sync,
 )
+from ottla.client._share import worker
 
 Run = Callable[[Awaitable[Any]], Any]
 DELIVERY_LIMIT = 5
@@ -272,6 +275,147 @@ def test_a_busy_worker_keeps_its_locks_and_leaves_the_rest_to_others(bootstrap: 
 
     run(main())
     assert started == [0, 1, 2]
+
+
+def dead_letters(queue: WorkQueue, count: int) -> dict[int, dict[str, bytes | None]]:
+    """Wait for dead letters, and return the headers of each by its job's number."""
+    with sync.Consumer(queue.bootstrap, topics=[f"dlq.{queue.topic}"], auto_offset_reset="earliest") as consumer:
+        return {int(letter.value or b""): dict(letter.headers) for letter in islice(consumer, count)}
+
+
+def test_an_outage_with_more_restarts_than_deliveries_costs_only_the_poison_job(
+    bootstrap: str, run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = WorkQueue(bootstrap, range(60))
+    options: dict[str, Any] = {"retry_backoff_ms": 10, "dead_letter_topic": f"dlq.{queue.topic}"}
+    done: set[int] = set()
+    is_down = True
+
+    async def handle(record: Any) -> None:
+        if is_down:
+            raise ConnectionError("the database is down")
+        if record.value == 0:
+            raise LookupError("poison")
+        done.add(record.value)
+
+    def outages() -> int:
+        return caplog.text.count("all jobs are failing")
+
+    async def main() -> None:
+        nonlocal is_down
+        for restart in range(DELIVERY_LIMIT + 2):
+            async with queue.consumer() as consumer:
+                working = asyncio.create_task(consumer.run(handle, concurrency=3, **options))
+                await until(lambda: outages() > restart)  # noqa: B023 - awaited at once
+                if restart > DELIVERY_LIMIT:
+                    is_down = False
+                    await until(lambda: done >= set(range(1, 60)))
+                    # The poison job may have come back last, and then it needs a witness.
+                    while "gave up" not in caplog.text:
+                        await asyncio.to_thread(queue.send, [99])
+                        await asyncio.sleep(0.1)
+                consumer.stop()
+                await working
+
+    run(main())
+    assert caplog.text.count("gave up") == 1
+    assert "back at full concurrency" in caplog.text
+    assert dead_letters(queue, 1)[0]["__dlq.errors.exception.message"] == b"poison"
+
+
+def test_a_lone_job_uses_only_attempts_that_were_set(
+    bootstrap: str, run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = WorkQueue(bootstrap, [0])
+    deliveries = []
+
+    async def handle(record: Any) -> None:
+        deliveries.append(record.delivery_count)
+        raise LookupError
+
+    async def main() -> None:
+        async with queue.consumer() as consumer:
+            working = asyncio.create_task(consumer.run(handle, retry_backoff_ms=1, retry_backoff_max_ms=1))
+            await until(lambda: len(deliveries) > 2 * DELIVERY_LIMIT)
+            consumer.stop()
+            await working
+        assert "raise RejectRecord or set max_attempts" in caplog.text
+        assert "gave up" not in caplog.text
+        tried = len(deliveries)
+        queue.group_config["share.delivery.count.limit"] = 3
+        async with queue.consumer() as consumer:
+            working = asyncio.create_task(consumer.run(handle, retry_backoff_ms=1))
+            await until(lambda: f"gave up {queue.topic}-0 at offset 0" in caplog.text)
+            consumer.stop()
+            await working
+        assert deliveries == list(range(1, tried + 4))
+
+    run(main())
+
+
+def test_a_job_that_kills_its_worker_is_the_only_dead_letter(bootstrap: str) -> None:
+    queue = WorkQueue(bootstrap, range(4))
+    queue.group_config["share.delivery.count.limit"] = 2
+    program = f"""
+import os, sys, time
+from ottla.client.sync import ShareConsumer
+def handle(record):
+    if record.value == b"1":
+        (os._exit if sys.argv[1] == "at once" else sys.exit)(9)
+    time.sleep(0.05)
+    os.write(1, record.value + b" ")
+options = dict(group={queue.group!r}, topics=[{queue.topic!r}], group_config={queue.group_config})
+with ShareConsumer({bootstrap!r}, **options) as consumer:
+    consumer.run(handle, dead_letter_topic="dlq.{queue.topic}")
+"""
+    done: set[bytes] = set()
+    # After a second kill, the stored retries would wait for the session timeout of the dead worker.
+    for how in ("at once", "cleanly"):
+        ended = subprocess.run([sys.executable, "-c", program, how], capture_output=True, timeout=90, check=False)
+        assert ended.returncode == 9, ended.stderr
+        done.update(ended.stdout.split())
+
+    with queue.blocking_consumer(value_deserializer=None) as consumer, ThreadPoolExecutor() as threads:
+        working = threads.submit(consumer.run, lambda job: done.add(job.value), dead_letter_topic=f"dlq.{queue.topic}")
+        try:
+            letters = dead_letters(queue, 1)
+            asyncio.run(until(lambda: len(done) >= 3))
+        finally:
+            consumer.stop()
+        working.result()
+    assert done == {b"0", b"2", b"3"}
+    assert b"crashed its worker" in (letters[1]["__dlq.errors.exception.message"] or b"")
+
+
+def test_a_thread_keeps_its_job_past_the_time_limit_a_lost_connection_and_a_stop(
+    bootstrap: str, proxy: Proxy, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker, "CANCEL_SECONDS", 0.05)
+    queue = WorkQueue(bootstrap, range(2))
+    started = []
+    finish = threading.Event()
+
+    def handle(record: Any) -> None:
+        started.append(record.value)
+        if record.value == 0:
+            finish.wait()
+
+    with queue.blocking_consumer() as consumer, ThreadPoolExecutor() as threads:
+        working = threads.submit(consumer.run, handle, concurrency=1, time_limit_ms=200, stop_timeout_ms=0)
+        try:
+            asyncio.run(until(lambda: queue.lag() == 1))
+            asyncio.run(until(lambda: "offset 0 has exceeded time_limit_ms" in caplog.text))
+            proxy.reset()
+            asyncio.run(until(lambda: "offset 0 was delivered again" in caplog.text))
+            consumer.stop()
+            asyncio.run(until(lambda: "offset 0 has exceeded stop_timeout_ms" in caplog.text))
+            assert not working.done()
+        finally:
+            consumer.stop()
+            finish.set()
+        working.result()
+    assert sorted(started) == [0, 1]
+    assert queue.lag() == 0
 
 
 def test_ctrl_c_lets_the_threads_of_a_blocking_worker_finish(bootstrap: str) -> None:

@@ -59,6 +59,7 @@ class SimulatedQueue:
         self.locks_max = 0
         self._handler = handler
         self._can_store = can_store
+        self._closing_is_free = False
         self._limits: Limits = options.pop("limits", Limits())
         self._options = {"concurrency": 10, "backoff_seconds": 1.0, "backoff_seconds_max": 3600.0, **options}
         self._rng = Random(seed)
@@ -81,10 +82,11 @@ class SimulatedQueue:
         for process in list(self.processes):
             self._end(process)
 
-    def restart(self) -> None:
+    def restart(self, *, closing_is_free: bool = False) -> None:
+        self._closing_is_free = closing_is_free
         for process in self.processes:
             process.is_stopping = True
-            process.schedule.stop()
+            process.schedule.stop(closing_is_free=closing_is_free)
 
     def run(self, until: float) -> None:
         while True:
@@ -131,7 +133,10 @@ class SimulatedQueue:
             for job in plan.give_up:
                 self.given_up[job.record.offset] = self.now
                 process.locks.remove(_stored(job))
-            self._release(process, [_stored(job) for job in plan.put_back])
+            for job in plan.put_back:
+                if self._closing_is_free:
+                    _stored(job).deliveries -= 1
+                self._release(process, [_stored(job)])
             if not (plan.demand and self._available):
                 break
             for _ in range(min(plan.demand, len(self._available))):

@@ -104,6 +104,15 @@ class ShareFetcher:
         """Return True if the broker is known to have taken a record back."""
         return lock.lost is not None or not self._sessions[lock.node_id].connected
 
+    def has_expired(self, lock: Lock, now: float) -> bool:
+        """Return True if a lock was not renewed in time, for example because the partition has a new leader."""
+        return now - lock.locked_at > self._sessions[lock.node_id].ledger.lock_seconds
+
+    def discard(self, lock: Lock) -> None:
+        """Stop keeping a lock that the broker has probably taken back."""
+        if lock.lost is None:
+            self.acknowledge(lock, AckType.RELEASE)
+
     def acknowledge(self, lock: Lock, type_: AckType) -> None:
         session = self._sessions[lock.node_id]
         session.ledger.acknowledge(lock, type_)

@@ -85,6 +85,10 @@ class Job(Struct, eq=False, kw_only=True):
             job.has_failed = record.retry.tries > record.retry.crashes
         return job
 
+    def is_delivered_again(self, lock: Lock) -> bool:
+        """Return True if ``lock`` is on the same record as the job's, and not on a stored retry of it."""
+        return (lock.partition, lock.offset) == (self.lock.partition, self.lock.offset)
+
     def is_exhausted(self, limits: Limits) -> bool:
         """Return True if its latest failure was its last attempt."""
         return self.is_counted and self.attempts >= limits.attempts

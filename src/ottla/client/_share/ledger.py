@@ -63,10 +63,6 @@ class Lock(Struct, eq=False):
     lost: KafkaError | None = None
     """The reason, if the member is known not to hold it any more."""
 
-    def is_replaced_by(self, other: "Lock") -> bool:
-        """Return True if this lock is lost, and ``other`` is that of a later delivery of the same record."""
-        return self.lost is not None and (self.partition, self.offset) == (other.partition, other.offset)
-
 
 class Ack(Struct, eq=False):
     """One acknowledgement, and its outcome once it is ``done``."""

@@ -112,6 +112,7 @@ class Schedule:
         self._probes: _Probes | None = None
         self._starts = 0
         self._is_stopping = False
+        self._closing_is_free = False
         self._next = Plan()
 
     @property
@@ -196,7 +197,7 @@ class Schedule:
     def interrupted(self, job: Job, now: float) -> None:
         """Record that a stop has cancelled the handler."""
         self._end_try(job)
-        self._store(job, now)
+        self._leave(job, now)
 
     def overran(self, job: Job) -> bool:
         """Record that the handler goes on after its time limit. Return True if a spare slot replaces it."""
@@ -205,10 +206,10 @@ class Schedule:
             self._alone = None
         return len(self._overdue) <= self._concurrency
 
-    def remove(self, job: Job) -> None:
-        """Record that a started job has left without an outcome that says anything about other jobs."""
+    def remove(self, job: Job, *, is_settled: bool = True) -> None:
+        """Record that a started job has left without success or failure. Unless ``is_settled``, it will come back."""
         self._end_try(job)
-        self._evidence.forget(job, is_settled=True)
+        self._evidence.forget(job, is_settled=is_settled)
 
     def stored(self, job: Job) -> None:
         del self._storing[job]
@@ -224,8 +225,12 @@ class Schedule:
         else:
             self._waiting[job] = None
 
-    def stop(self) -> None:
-        """Start no more jobs, and hand over those that are not running."""
+    def stop(self, *, closing_is_free: bool) -> None:
+        """Start no more jobs, and hand over those that are not running.
+
+        ``closing_is_free`` says that the broker does not count the deliveries that are unacknowledged in the end.
+        """
+        self._closing_is_free = closing_is_free
         self._is_stopping = True
 
     # Decisions
@@ -252,11 +257,19 @@ class Schedule:
         if self._evidence.is_outage:
             self._evidence.excuse_all()
         for job in (*self._waiting, *self._suspects):
-            self._store(job, now)
+            self._leave(job, now)
         self._next.put_back += self._ready
         self._waiting.clear()
         self._suspects.clear()
         self._ready.clear()
+
+    def _leave(self, job: Job, now: float) -> None:
+        """Hand a job over at a stop. One that is put back stays in the group's lag, but forgets its failures."""
+        has_backoff = job.attempts > 0 or (job.has_failed and not self._evidence.is_outage)
+        if self._closing_is_free and not has_backoff and not job.must_be_stored:
+            self._next.put_back.append(job)
+        else:
+            self._store(job, now)
 
     def _store_waiting(self, now: float) -> None:
         for job in list(self._waiting):

@@ -29,6 +29,7 @@ from ottla.client._share.records import RejectRecord, ShareRecord
 from ottla.client._share.schedule import Handover, Schedule
 from ottla.client._share.worker_log import WorkerLog
 from ottla.runtime.supervisor import Supervisor
+from ottla.wire.apis import ApiKey
 
 CANCEL_SECONDS: Final = 1.0
 """How long a cancelled handler may take to end before it is reported."""
@@ -124,10 +125,12 @@ class Worker:
             return
         job = Job.delivered(lock, record, self._loop.time())
         earlier = self._held.get(job.origin)
-        if earlier is not None and earlier.lock.is_replaced_by(lock) and self._take_back(earlier):
+        if earlier is not None and earlier.is_delivered_again(lock) and self._take_back(earlier):
             # This worker has outlived the lock, so the job has not crashed it, and must not start a second time.
             if earlier.handed_out is not None:
                 self._deliveries.hand_out(lock, earlier.handed_out)
+            self._log.relocked(earlier)
+            self._fetcher.discard(earlier.lock)
             self._schedule.relock(earlier, lock, record)
         else:
             self._held[job.origin] = job
@@ -146,7 +149,6 @@ class Worker:
         for job in plan.give_up:
             self._hand_over(job, self._give_up(job, self._last_errors.pop(job, None)))
         for job in plan.put_back:
-            # Ottla does not count the delivery of a record that is still unacknowledged when the consumer closes.
             self._fetcher.buffer.append((job.lock, job.record))
         self._log.outage(self._schedule.is_probing, now)
         self._fetcher.want(plan.demand)
@@ -160,8 +162,9 @@ class Worker:
             self._log.suspect(job, self._schedule.limits)
             # The jobs before it would be delivered again if it crashed the worker before they are confirmed.
             await self._flush()
-        if self._fetcher.is_lost(job.lock):
-            self._remove(job)
+        if self._discard_if_lost(job):
+            self._forget(job)
+            self._schedule.remove(job, is_settled=False)
             return
         try:
             record = await self._deliveries.read(job.record)
@@ -278,6 +281,14 @@ class Worker:
             self._remove(job)
         self._fetcher.notify()
 
+    def _discard_if_lost(self, job: Job) -> bool:
+        """Return True if the job's lock has ended while it waited. The broker delivers it again."""
+        fetcher = self._fetcher
+        if not (fetcher.is_lost(job.lock) or fetcher.has_expired(job.lock, self._loop.time())):
+            return False
+        fetcher.discard(job.lock)
+        return True
+
     def _take_back(self, job: Job) -> bool:
         """Return False if the job's handler has acknowledged it."""
         return job.handed_out is None or self._deliveries.take_back(job.handed_out)
@@ -300,7 +311,7 @@ class Worker:
 
     async def _store(self, handover: Handover) -> None:
         job = handover.job
-        if self._fetcher.is_lost(job.lock):
+        if self._discard_if_lost(job):
             self._schedule.stored(job)
             return
         is_stored = await self._delayed.store_retry(
@@ -352,7 +363,9 @@ class Worker:
     async def _drain(self) -> None:
         """Let the handlers finish, cancel those that take too long, and hand all other jobs over."""
         self._stopping.set()
-        self._schedule.stop()
+        # Ottla does not count the delivery of a record that is still unacknowledged when the consumer closes.
+        peers = self._fetcher.cluster.connected_peers()
+        self._schedule.stop(closing_is_free=all(peer.speaks(ApiKey.FETCH_BY_KEY) for peer in peers))
         try:
             await self._wait_for(self._handlers, self._options.stop_timeout_ms / 1000)
             self._is_interrupting = True

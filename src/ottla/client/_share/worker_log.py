@@ -61,6 +61,10 @@ class WorkerLog:
             message += ". This is its last delivery: after another crash the broker gives it up"
         self._log(logging.WARNING, message, job, job.crashes)
 
+    def relocked(self, job: Job) -> None:
+        level = logging.DEBUG if job.handed_out is None else logging.WARNING
+        self._log(level, "%s was delivered again after its lock was lost, and is not started a second time", job)
+
     def overran(self, job: Job, *, has_spare_slot: bool) -> None:
         message = (
             "%s has exceeded time_limit_ms, and its handler cannot be cancelled. The job stays locked until the "

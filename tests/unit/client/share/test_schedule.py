@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Collection, Sequence
+from functools import partial
 from itertools import pairwise
 from math import inf
 from random import Random
@@ -117,6 +118,15 @@ def test_restarts_during_an_outage_lose_nothing(how: str, limit: int) -> None:
         queue.at(restart * 3.7, getattr(queue, how))
     queue.run(HOUR)
     assert_settled(queue)
+
+
+def test_a_stop_during_an_outage_leaves_the_jobs_in_the_queue_if_that_costs_no_delivery() -> None:
+    queue = queue_of(30, outages=[(0, 100)])
+    for restart in range(1, 25):
+        queue.at(restart * 3.7, lambda: queue.restart(closing_is_free=True))
+    queue.run(HOUR)
+    assert_settled(queue)
+    assert not queue.stores
 
 
 @pytest.mark.parametrize(("can_store", "locks_max"), [(True, 220), (False, 250)])
@@ -253,7 +263,8 @@ def check_history(seed: int) -> None:
     while queue.submitted < len(kinds):
         queue.submit(dice.choice([1, 1, 5, 20]), at=dice.uniform(0, 120))
     for _ in range(dice.randint(0, 5)):
-        queue.at(dice.uniform(0, 150), dice.choice([queue.kill, queue.restart]))
+        restart = partial(queue.restart, closing_is_free=seed % 2 == 0)
+        queue.at(dice.uniform(0, 150), dice.choice([queue.kill, restart]))
     queue.run(300)
     # Poison jobs at the end of the queue need later jobs as witnesses.
     while len(queue.done) + len(queue.given_up) < queue.submitted and queue.now < HOUR and not queue.dropped:

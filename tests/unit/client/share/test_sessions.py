@@ -26,6 +26,7 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.messages import share_acknowledge_response as acknowledged
 from ottla.wire.messages import share_fetch_response as fetched
 from ottla.wire.messages import share_group_heartbeat_response as heartbeat
+from ottla.wire.messages.describe_configs_response import DescribeConfigsResponse, DescribeConfigsResult
 from ottla.wire.messages.metadata_response import MetadataResponseTopic
 
 FIRST = TopicPartition(TOPIC, 0)
@@ -50,6 +51,7 @@ class ShareBrokers(ScriptedCluster):
         self.handlers[ApiKey.SHARE_GROUP_HEARTBEAT] = self._heartbeat
         self.handlers[ApiKey.SHARE_FETCH] = self._share_fetch
         self.handlers[ApiKey.SHARE_ACKNOWLEDGE] = self._acknowledge
+        self.handlers[ApiKey.DESCRIBE_CONFIGS] = self._hide_configs
 
     def consumer(self, **options: Any) -> ShareConsumer[bytes, Any]:
         return ShareConsumer(self.bootstrap, group="g", topics=[TOPIC], **{"fetch_max_wait_ms": 20, **options})
@@ -68,6 +70,14 @@ class ShareBrokers(ScriptedCluster):
         if request.topics and len(others) == len(request.topics):
             del response.topics[0]
         return response
+
+    def _hide_configs(self, _node: int, request: Any) -> Any:
+        denied = ErrorCode.GROUP_AUTHORIZATION_FAILED
+        results = [
+            DescribeConfigsResult(error_code=denied, resource_type=one.resource_type, resource_name=one.resource_name)
+            for one in request.resources
+        ]
+        return DescribeConfigsResponse(results=results)
 
     def _heartbeat(self, _node: int, _request: Any) -> Any:
         topic = heartbeat.TopicPartitions(topic_id=TOPIC_ID, partitions=self.assigned)
@@ -246,6 +256,57 @@ async def test_failures_slow_the_worker_down(deserializer: Any, error: type[Base
         await working
     assert brokers.acquired.total() < 20
     assert brokers.acks == []
+
+
+async def test_the_time_limit_cancels_a_handler_and_is_a_failure(caplog: pytest.LogCaptureFixture) -> None:
+    brokers = ShareBrokers(1)
+
+    async def handle(record: Any) -> None:
+        if record.delivery_count == 1:
+            await asyncio.sleep(600)
+        consumer.stop()
+
+    async with brokers, brokers.consumer() as consumer:
+        await consumer.run(handle, time_limit_ms=10, retry_backoff_ms=0)
+    assert "TimeoutError: the handler exceeded time_limit_ms=10" in caplog.text
+    assert brokers.acks == [(0, AckType.ACCEPT)]
+
+
+@pytest.mark.parametrize(("error", "ack"), [(ValueError, AckType.REJECT), (ConnectionError, AckType.ACCEPT)])
+async def test_an_unreadable_record_is_to_blame_unless_the_deserializer_had_no_connection(
+    error: type[Exception], ack: AckType
+) -> None:
+    brokers = ShareBrokers(1)
+    failures = [error() for _ in range(7)]
+
+    def deserialize(data: bytes) -> bytes:
+        if failures:
+            raise RuntimeError from failures.pop()
+        return data
+
+    async with brokers, brokers.consumer(value_deserializer=deserialize) as consumer:
+        working = asyncio.create_task(consumer.run(lambda _: asyncio.sleep(0), retry_backoff_max_ms=0))
+        await until(lambda: brokers.acks)
+        consumer.stop()
+        await working
+    assert brokers.acks == [(0, ack)]
+
+
+async def test_a_new_leader_does_not_start_a_running_job_again() -> None:
+    brokers = ShareBrokers(1, 0)
+    started = []
+
+    async def handle(record: Any) -> None:
+        started.append(record.offset)
+        brokers.leaders[0] = 1
+        brokers.acquired.clear()
+        await until(lambda: (0, AckType.RELEASE) in brokers.acks)
+        consumer.stop()
+
+    async with brokers, brokers.consumer() as consumer:
+        await consumer.run(handle)
+    assert started == [0]
+    assert brokers.acks == [(0, AckType.RELEASE), (0, AckType.ACCEPT)]
 
 
 async def test_an_outage_of_the_registry_costs_no_delivery() -> None:
