@@ -7,7 +7,7 @@ Invariants:
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Collection, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine, Sized
 from contextlib import suppress
 from math import inf
 from typing import Any, Final
@@ -31,6 +31,8 @@ from ottla.client._share.worker_log import WorkerLog
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.apis import ApiKey
 
+PROMPT_SECONDS: Final = 0.01
+"""A job that starts this soon after its delivery needs no second look at its lock."""
 CANCEL_SECONDS: Final = 1.0
 """How long a cancelled handler may take to end before it is reported."""
 HANDOVER_SECONDS: Final = 15.0
@@ -84,7 +86,7 @@ class Worker:
         self._supervisor.failure.add_done_callback(self._fail)
         self._held: dict[Origin, Job] = {}
         """The jobs that are running or may run again."""
-        self._handlers: dict[asyncio.Task[None], Job] = {}
+        self._handlers: dict[Job, asyncio.Task[None]] = {}
         self._handovers: set[asyncio.Task[None]] = set()
         """The tasks that store retries and dead letters."""
         self._last_errors: dict[Job, BaseException] = {}
@@ -116,14 +118,16 @@ class Worker:
         fetcher = self._fetcher
         while not self._stopping.is_set():
             fetcher.raise_errors()
+            now = self._loop.time()
             while fetcher.buffer:
-                self._admit(*fetcher.buffer.popleft())
+                lock, record = fetcher.buffer.popleft()
+                self._admit(lock, record, now)
             await fetcher.wait_changed(self._step())
 
-    def _admit(self, lock: Lock, record: ShareRecord) -> None:
+    def _admit(self, lock: Lock, record: ShareRecord, now: float) -> None:
         if self._fetcher.is_lost(lock):
             return
-        job = Job.delivered(lock, record, self._loop.time())
+        job = Job.delivered(lock, record, now)
         earlier = self._held.get(job.origin)
         if earlier is not None and earlier.is_delivered_again(lock) and self._take_back(earlier):
             # This worker has outlived the lock, so the job has not crashed it, and must not start a second time.
@@ -134,16 +138,14 @@ class Worker:
             self._schedule.relock(earlier, lock, record)
         else:
             self._held[job.origin] = job
-            self._schedule.admit(job, job.acquired_at)
+            self._schedule.admit(job, now)
 
     def _step(self) -> float:
         """Carry out the next plan. Return the seconds until another one is due."""
         now = self._loop.time()
         plan = self._schedule.plan(now)
         for job in plan.start:
-            task = self._supervisor.spawn(self._try(job), name="share handler")
-            task.add_done_callback(self._try_ended)
-            self._handlers[task] = job
+            self._handlers[job] = self._supervisor.spawn(self._try(job), name="share handler")
         for handover in plan.store:
             self._hand_over(handover.job, self._store(handover))
         for job in plan.give_up:
@@ -158,48 +160,63 @@ class Worker:
 
     async def _try(self, job: Job) -> None:
         is_suspect = job.crashes > 0
-        if is_suspect:
-            self._log.suspect(job, self._schedule.limits)
-            # The jobs before it would be delivered again if it crashed the worker before they are confirmed.
-            await self._flush()
-        if self._discard_if_lost(job):
-            self._forget(job)
-            self._schedule.remove(job, is_settled=False)
-            return
+        try:
+            if is_suspect:
+                self._log.suspect(job, self._schedule.limits)
+                # The jobs before it would be delivered again if it crashed the worker before they are confirmed.
+                await self._flush()
+            has_waited = is_suspect or job.started_at - job.acquired_at > PROMPT_SECONDS
+            if has_waited and self._discard_if_lost(job):
+                self._forget(job)
+                self._schedule.remove(job, is_settled=False)
+            elif await self._handle(job) and self._accept(job):
+                if is_suspect:
+                    await self._flush()
+                self._schedule.succeeded(job, self._loop.time())
+        except BaseException as error:
+            self._abort(job, error)
+            raise
+        finally:
+            del self._handlers[job]
+            self._fetcher.notify()
+
+    async def _handle(self, job: Job) -> bool:
+        """Call the handler. Return True if it has returned; any other outcome is dealt with."""
         try:
             record = await self._deliveries.read(job.record)
         except (DeserializationError, SchemaUnavailableError) as error:
             self._unreadable(job, error)
-            return
+            return False
         job.tries += 1
         if record.delivery_count != job.tries:
             record = replace(record, delivery_count=job.tries)
         job.handed_out = record
         self._deliveries.hand_out(job.lock, record)
         try:
-            await self._call(job, record)
+            work: object = self._handler(record)
+            if not inspect.isawaitable(work):
+                advice = "define it with `async def`, or use ottla.client.sync.ShareConsumer"
+                self._fetcher.fail(TypeError(f"the handler must return an awaitable: {advice}"))
+                self._deliveries.acknowledge(record, AckType.RELEASE)
+            elif self._options.time_limit_ms is None:
+                await work
+            else:
+                await self._within_time_limit(job, work, self._options.time_limit_ms)
         except (Exception, asyncio.CancelledError) as error:
             self._raised(job, error)
-            return
-        is_accepted = self._deliveries.acknowledge(record, AckType.ACCEPT)
-        self._forget(job)
-        if is_suspect:
-            await self._flush()
-        if is_accepted:
-            self._schedule.succeeded(job, self._loop.time())
-        else:
-            self._schedule.remove(job)
+            return False
+        return True
 
-    async def _call(self, job: Job, record: ShareRecord) -> None:
-        work: object = self._handler(record)
-        if not inspect.isawaitable(work):
-            advice = "define it with `async def`, or use ottla.client.sync.ShareConsumer"
-            self._fetcher.fail(TypeError(f"the handler must return an awaitable: {advice}"))
-            self._deliveries.acknowledge(record, AckType.RELEASE)
-        elif self._options.time_limit_ms is None:
-            await work
-        else:
-            await self._within_time_limit(job, work, self._options.time_limit_ms)
+    def _accept(self, job: Job) -> bool:
+        """Return False if the handler has acknowledged the job itself."""
+        if not self._take_back(job):
+            self._remove(job)
+            return False
+        # The worker wakes before the session, so that the acknowledgement goes with the fetch for this slot.
+        self._fetcher.notify()
+        self._fetcher.acknowledge(job.lock, AckType.ACCEPT)
+        self._forget(job)
+        return True
 
     async def _within_time_limit(self, job: Job, work: Awaitable[object], limit_ms: float) -> None:
         watch = self._loop.call_later(limit_ms / 1000 + CANCEL_SECONDS, self._overran, job)
@@ -267,19 +284,18 @@ class Worker:
         self._schedule.remove(job)
         self._hand_over(job, self._give_up(job, reason))
 
-    def _try_ended(self, task: asyncio.Task[None]) -> None:
-        job = self._handlers.pop(task)
-        if task.cancelled() and job.handed_out is None:
+    def _abort(self, job: Job, error: BaseException) -> None:
+        """End a try that was cancelled outside of the handler, or has raised something like ``SystemExit``."""
+        if not self._schedule.is_running(job):
+            return
+        is_cancelled = isinstance(error, asyncio.CancelledError)
+        if is_cancelled and job.handed_out is None:
             self._schedule.interrupted(job, self._loop.time())
-        elif task.cancelled():
-            # The handler has returned, and only the confirmation was awaited.
-            self._remove(job)
-        elif task.exception() is not None and self._schedule.is_running(job):
-            # An exception such as SystemExit ends the worker, so it counts as a crash.
-            if self._take_back(job):
-                self._fetcher.acknowledge(job.lock, AckType.RELEASE)
-            self._remove(job)
-        self._fetcher.notify()
+            return
+        if not is_cancelled and self._take_back(job):
+            # The exception ends the worker, so the next one takes it for a crash.
+            self._fetcher.acknowledge(job.lock, AckType.RELEASE)
+        self._remove(job)
 
     def _discard_if_lost(self, job: Job) -> bool:
         """Return True if the job's lock has ended while it waited. The broker delivers it again."""
@@ -367,22 +383,24 @@ class Worker:
         peers = self._fetcher.cluster.connected_peers()
         self._schedule.stop(closing_is_free=all(peer.speaks(ApiKey.FETCH_BY_KEY) for peer in peers))
         try:
+            # A task that is cancelled before its first step would not clean up.
+            await asyncio.sleep(0)
             await self._wait_for(self._handlers, self._options.stop_timeout_ms / 1000)
             self._is_interrupting = True
-            for task in self._handlers:
+            for task in self._handlers.values():
                 task.cancel()
             await self._wait_for(self._handlers, CANCEL_SECONDS)
-            for job in self._handlers.values():
+            for job in self._handlers:
                 self._log.outlasts_stop(job)
             await self._wait_for(self._handlers, inf)
             await self._wait_for(self._handovers, HANDOVER_SECONDS)
         finally:
             self._is_interrupting = True
-            for job in self._handlers.values():
+            for job in self._handlers:
                 self._log.abandoned(job)
             await self._supervisor.stop()
 
-    async def _wait_for(self, tasks: Collection[asyncio.Task[None]], seconds: float) -> None:
+    async def _wait_for(self, tasks: Sized, seconds: float) -> None:
         deadline = self._loop.time() + seconds
         self._step()
         while tasks and self._loop.time() < deadline:
