@@ -141,7 +141,7 @@ def test_transaction_markers_are_passed_over(bootstrap: str, run: Run, isolation
     async def handle(record: Any) -> None:
         seen.append(record.value)
 
-    run(work_off(queue, handle, workers=1, concurrency=2))
+    run(work_off(queue, handle, queue.drained(), workers=1, concurrency=2))
     assert sorted(seen) == ([0, 2, 4, 6] if isolation == "read_committed" else [0, 1, 2, 3, 4, 6])
 
 
@@ -210,7 +210,7 @@ def test_broken_connections_lose_no_record_and_undo_no_confirmation(bootstrap: s
 
 
 async def work_off(
-    queue: WorkQueue, handler: Callable[[Any], Awaitable[None]], *, workers: int, **options: Any
+    queue: WorkQueue, handler: Callable[[Any], Awaitable[None]], end: Awaitable[None], *, workers: int, **options: Any
 ) -> None:
     async def work(consumer: Any) -> None:
         async with consumer:
@@ -220,7 +220,7 @@ async def work_off(
     async with asyncio.TaskGroup() as tasks:
         for consumer in consumers:
             tasks.create_task(work(consumer))
-        await queue.drained()
+        await end
         for consumer in consumers:
             consumer.stop()
 
@@ -243,7 +243,9 @@ def test_workers_deliver_each_record_as_often_as_its_handler_asks(
         if record.value in rejected:
             raise RejectRecord("planned")
 
-    run(work_off(queue, handle, workers=3, concurrency=dice.randint(3, 9)))
+    # Not the lag, which omits a stored retry until it is due.
+    end = until(lambda: sum(map(len, deliveries.values())) >= len(failures) + sum(failures))
+    run(work_off(queue, handle, end, workers=3, concurrency=dice.randint(3, 9)))
     assert deliveries == {number: list(range(1, count + 2)) for number, count in enumerate(failures)}
     assert "LookupError: planned" in caplog.text
     assert caplog.text.count("gave up") == len(rejected)

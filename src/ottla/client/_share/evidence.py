@@ -12,6 +12,7 @@ The number of witnesses grows with the number of unproven jobs, so that one luck
 
 from collections import deque
 from enum import Enum, auto
+from math import inf
 from typing import Final
 
 from msgspec import Struct
@@ -22,9 +23,13 @@ OUTAGE_JOBS: Final = 3
 """This many jobs that fail without a success between them are an outage."""
 WITNESSES_MAX: Final = 10
 """This many witnesses are enough, however many jobs are failing."""
-RECENT_SUCCESSES: Final = 100
-RETRIED_SHARE_MAX: Final = 0.2
-"""If more of the recent successes needed a retry, healthy jobs fail too often for a failure to prove anything."""
+RECENT_JOBS: Final = 100
+FAILED_SHARE_MAX: Final = 0.2
+"""If more of the recent jobs fail their first try, something that many of them need is down or unreliable."""
+FAILED_JOBS_MIN: Final = 5
+"""Fewer jobs are too few for a share."""
+EXCUSED_TRIES_MAX: Final = 20
+"""After about eight minutes, a share of failing jobs is taken for a share of bad jobs, which would pile up."""
 
 
 class Blame(Enum):
@@ -65,8 +70,9 @@ class Evidence:
         """In the order of their first failures."""
         self._without_witness: dict[Origin, int] = {}
         """The start of the failed try, for the latest jobs that have no witness. They need not be held any more."""
-        self._needed_retry: deque[bool] = deque(maxlen=RECENT_SUCCESSES)
-        self._retry_succeeded_at = float("-inf")
+        self._first_try_failed: deque[bool] = deque(maxlen=RECENT_JOBS)
+        self._unsteady_at = -inf
+        """When a job last failed for the first time, or succeeded after a failure."""
 
     @property
     def is_outage(self) -> bool:
@@ -74,18 +80,22 @@ class Evidence:
 
     def record_success(self, job: Job, now: float) -> None:
         self.successes += 1
-        self._needed_retry.append(job.has_failed)
         if job.has_failed:
-            self._retry_succeeded_at = now
+            self._unsteady_at = now
             self.unproven.pop(job, None)
+        else:
+            self._first_try_failed.append(False)
         if self._without_witness:
             earlier = self._without_witness.items()
             self._without_witness = {origin: start for origin, start in earlier if start > job.start_number}
         if self.unproven:
             self._add_witness(job)
 
-    def record_failure(self, job: Job, blame: Blame) -> Verdict:
+    def record_failure(self, job: Job, blame: Blame, now: float) -> Verdict:
         """Judge a failure, and add it to ``job.attempts`` if it counts. ``job.failed_at`` is still the one before."""
+        if not job.has_failed:
+            self._first_try_failed.append(True)
+            self._unsteady_at = now
         # Until some job has succeeded, even an unreadable record may be the fault of a wrong deserializer.
         if blame is Blame.JOB and self.successes:
             self.unproven.pop(job, None)
@@ -138,13 +148,15 @@ class Evidence:
             return Verdict.OTHERS_FAIL if is_one_of_many else Verdict.COUNTED
         if job in self.unproven:
             return Verdict.NO_WITNESS
-        if self._without_witness or self._retries_are_succeeding(since=job.failed_at):
+        if self._without_witness or self._fails_with_many(job):
             return Verdict.OTHERS_FAIL
         return Verdict.COUNTED
 
-    def _retries_are_succeeding(self, since: float) -> bool:
-        recent = self._needed_retry
-        return self._retry_succeeded_at > since and sum(recent) > RETRIED_SHARE_MAX * len(recent)
+    def _fails_with_many(self, job: Job) -> bool:
+        if self._unsteady_at <= job.failed_at or job.tries > EXCUSED_TRIES_MAX:
+            return False
+        failed = sum(self._first_try_failed)
+        return failed >= FAILED_JOBS_MIN and failed > FAILED_SHARE_MAX * len(self._first_try_failed)
 
     def _add_witness(self, witness: Job) -> None:
         for job, case in list(self.unproven.items()):

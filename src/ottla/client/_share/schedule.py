@@ -177,7 +177,7 @@ class Schedule:
     def failed(self, job: Job, now: float, blame: Blame = Blame.UNKNOWN) -> Verdict:
         """Record an exception. The job then waits until ``job.due_at``, unless the next plan gives it up."""
         self._end_try(job)
-        verdict = self._evidence.record_failure(job, blame)
+        verdict = self._evidence.record_failure(job, blame, now)
         job.crashes = 0
         job.stored_crashes = 0
         job.has_failed = True

@@ -152,7 +152,7 @@ class Worker:
             self._hand_over(job, self._give_up(job, self._last_errors.pop(job, None)))
         for job in plan.put_back:
             self._fetcher.buffer.append((job.lock, job.record))
-        self._log.outage(self._schedule.is_probing, now)
+        self._log.outage(self._schedule.is_probing, self._schedule.limits, now)
         self._fetcher.want(plan.demand)
         return plan.wake_at - now
 
@@ -169,7 +169,8 @@ class Worker:
             if has_waited and self._discard_if_lost(job):
                 self._forget(job)
                 self._schedule.remove(job, is_settled=False)
-            elif await self._handle(job) and self._accept(job):
+            elif await self._handle(job):
+                self._accept(job)
                 if is_suspect:
                     await self._flush()
                 self._schedule.succeeded(job, self._loop.time())
@@ -207,16 +208,12 @@ class Worker:
             return False
         return True
 
-    def _accept(self, job: Job) -> bool:
-        """Return False if the handler has acknowledged the job itself."""
-        if not self._take_back(job):
-            self._remove(job)
-            return False
+    def _accept(self, job: Job) -> None:
         # The worker wakes before the session, so that the acknowledgement goes with the fetch for this slot.
         self._fetcher.notify()
-        self._fetcher.acknowledge(job.lock, AckType.ACCEPT)
+        if self._take_back(job):
+            self._fetcher.acknowledge(job.lock, AckType.ACCEPT)
         self._forget(job)
-        return True
 
     async def _within_time_limit(self, job: Job, work: Awaitable[object], limit_ms: float) -> None:
         watch = self._loop.call_later(limit_ms / 1000 + CANCEL_SECONDS, self._overran, job)

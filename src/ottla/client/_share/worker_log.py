@@ -40,12 +40,13 @@ class WorkerLog:
             message = "%s; %s. The failure does not count as an attempt, because other jobs are failing too"
             self._log(logging.WARNING, message, self._last_failure, retry)
 
-    def outage(self, is_probing: bool, now: float) -> None:
+    def outage(self, is_probing: bool, limits: Limits, now: float) -> None:
         """Log a change of the state."""
         if is_probing and self._outage_began_at is None:
             self._outage_began_at = now
-            message = "all jobs are failing, so the worker backs off and probes, and spends no attempts. Last, %s"
-            self._log(logging.ERROR, message, self._last_failure)
+            cost = "Failures spend no attempts" if limits.attempts > 1 else "Each probe that fails is given up"
+            message = "all jobs are failing, so the worker backs off and probes. %s. Last, %s"
+            self._log(logging.ERROR, message, cost, self._last_failure)
         elif not is_probing and self._outage_began_at is not None:
             seconds = now - self._outage_began_at
             self._outage_began_at = None

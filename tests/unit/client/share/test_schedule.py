@@ -110,6 +110,20 @@ def test_a_dependency_that_fails_half_of_its_calls_costs_no_job_of_a_busy_queue(
     assert_settled(queue)
 
 
+@pytest.mark.parametrize(("outage_seconds", "is_given_up"), [(60, False), (inf, True)])
+def test_a_failure_of_every_third_job_is_an_outage_for_some_minutes(outage_seconds: float, is_given_up: bool) -> None:
+    def handle(number: int, _delivery_count: int) -> tuple[float, Outcome]:
+        return 0.01, "fails" if number % 3 == 0 and number >= 15 and queue.now < outage_seconds else "succeeds"
+
+    queue = SimulatedQueue(handle)
+    queue.submit(30)
+    for second in range(1, 600, 2):
+        queue.submit(at=second)
+    queue.run(600)
+    assert (18 in queue.given_up) is is_given_up
+    assert is_given_up or not queue.given_up
+
+
 @pytest.mark.parametrize("limit", [2, 5])
 @pytest.mark.parametrize("how", ["restart", "kill"])
 def test_restarts_during_an_outage_lose_nothing(how: str, limit: int) -> None:
