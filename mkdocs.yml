@@ -86,6 +86,7 @@ nav:
       - Replay a topic: clients/replay.md
       - Work queues: clients/work-queues.md
       - Run a function as a worker: clients/work-command.md
+      - Dead letters: clients/dead-letters.md
       - Avro, JSON Schema, Protobuf: clients/schemas.md
       - Schema registry: clients/registry.md
       - Data contracts: clients/data-contracts.md

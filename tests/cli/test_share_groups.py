@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import select
 import subprocess
 import time
@@ -18,7 +19,7 @@ from harness.command import Ottla
 from harness.console_api import console_api
 from harness.processes import wait_until
 from harness.wire import call
-from ottla.client import ConfigResource, TopicPartition
+from ottla.client import ConfigResource, RejectRecord, ShareRecord, TopicPartition
 from ottla.client.sync import Admin, Producer, ShareConsumer
 from ottla.operations.errors import raise_first
 from ottla.wire.messages.streams_group_heartbeat_request import StreamsGroupHeartbeatRequest, Subtopology, Topology
@@ -166,3 +167,33 @@ def test_a_streams_group_is_shown_with_tasks_and_lag(ottla: Ottla, queue: Queue,
 )
 def test_an_option_that_cannot_apply_is_refused(ottla: Ottla, option: str) -> None:
     assert b"with --share-group" in ottla("consume", "jobs", "--share-group", "workers", option, code=2).stderr
+
+
+def test_dead_letters_are_listed_as_text_and_warned_of_until_they_are_redriven(ottla: Ottla, queue: Queue) -> None:
+    def handle(job: ShareRecord) -> None:
+        seen.append(job.value)
+        if len(seen) == len(JOBS):
+            consumer.stop()
+        if job.value in JOBS[:2]:
+            raise RejectRecord("\x1b[2Jbad\njob")
+
+    def warnings() -> list[str]:
+        checks = json.loads(ottla.run("cluster", "health", "-o", "json").stdout)["checks"]
+        return [row["finding"] for row in checks if row["loss"] == {"kind": "dead-letters", "name": queue.group}]
+
+    seen: list[bytes] = []
+    queue.configure("share.auto.offset.reset", "earliest")
+    with ShareConsumer(ottla.bootstrap, group=queue.group, topics=[queue.topic]) as consumer:
+        consumer.run(handle, concurrency=1, dead_letter_topic=f"dlq.{queue.topic}")
+    printed = ottla("dead-letters", "list", queue.group, "--full").stdout
+    assert all(part in printed for part in (b"RejectRecord: \\x1b[2Jbad\\x0ajob", b"in handle", JOBS[0], JOBS[1]))
+    assert b"\x1b" not in printed
+    assert b"dead letters 2" in ottla("group", "describe", queue.group).stdout
+    assert "(dead letters: 2)" in warnings()[0]
+
+    unknown = f"dlq.{queue.topic}:0:7"
+    done = ottla("dead-letters", "redrive", queue.group, f"dlq.{queue.topic}:0:0", unknown, code=1)
+    assert done.stdout.decode() == f"redrove 1 dead letter to {queue.topic}\n"
+    assert done.stderr.decode().startswith(f"skipped {unknown}")
+    assert queue.admin.discard_dead_letters(queue.group).count == 1
+    assert warnings() == []

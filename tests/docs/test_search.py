@@ -19,7 +19,7 @@ from docs.test_pages import DOCS
 
 QUESTIONS = {
     "reset consumer offset": "clients/replay clients/consume",
-    "dead letter": "clients/work-queues streams/errors connect/converters",
+    "dead letter": "clients/dead-letters clients/work-queues streams/errors connect/converters",
     "postgres cdc": "connect/postgres",
     "tumbling window": "streams/windows sql/windows",
     "add a user": "security/sasl",

@@ -23,8 +23,8 @@ from harness.processes import wait_until
 from harness.secured_services import User
 from harness.started import started
 from harness.ways_in import WAYS, Choice, Platform, Record, produce, reject
-from ottla.client import Acl, AclFilter, ConfigResource, KafkaError, TopicPartition
-from ottla.client.sync import Admin, Producer
+from ottla.client import Acl, AclFilter, ConfigResource, KafkaError, RejectRecord, TopicPartition
+from ottla.client.sync import Admin, Producer, ShareConsumer
 from ottla.config.definitions import topic_keys
 from ottla.config.log import field_name
 
@@ -108,6 +108,7 @@ OTHER_WRITERS: Mapping[str, str] = {
     "backup/restore/metadata.py": "the same, for the metadata log",
     "backup/topic_restore/appender.py": "records that a topic has accepted before, with the user's own login",
     "backup/topic_restore/topic.py": "the same",
+    "client/_dead_letters/topics.py": "an ordinary producer with the login of the worker, or of the redrive",
     "broker/coordinators/coordinator_logs.py": "the coordinators' internal topics",
     "broker/coordinators/machine_driver.py": "the coordinators' internal topics",
     "broker/coordinators/transaction/markers.py": "transaction markers, which have no data",
@@ -278,6 +279,29 @@ def test_a_user_with_the_permissions_gets_the_details(platform: Platform) -> Non
     for expected in ("None", "expected -1, actual 0"):
         with produce(platform, topic, GUARDS["condition"].record) as failure:
             assert expected in str(failure())
+
+
+def test_the_broker_writes_the_dead_letter_of_a_worker_that_may_not(platform: Platform) -> None:
+    topic = new_topic(platform, {}, "other")
+    source = platform.input_of(topic, Record(GOOD))
+    group = f"team.{source}"
+    settings = {
+        "share.auto.offset.reset": "earliest",
+        "errors.deadletterqueue.topic.name": topic,
+        "errors.deadletterqueue.copy.record.enable": "true",
+    }
+    assert not any(platform.admin.alter_configs({ConfigResource("group", group): settings}).values())
+    with ShareConsumer.from_config({**platform.login, "group.id": group}, topics=[source]) as consumer:
+
+        def handle(_: object) -> None:
+            consumer.stop()
+            raise RejectRecord
+
+        consumer.run(handle)
+    wait_until(lambda: bool(platform.stored(topic)), seconds=60, what="the dead letter")
+    with Admin.from_config(platform.login) as ann:
+        assert [(letter.value, letter.error_class) for letter in ann.list_dead_letters(group)] == [(GOOD, None)]
+        assert ann.redrive_dead_letters(group).sent == {source: 1}
 
 
 def test_dead_letters_wait_while_their_author_lacks_a_permission(platform: Platform) -> None:

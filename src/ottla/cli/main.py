@@ -30,6 +30,7 @@ COMMANDS: Final = {
     "connect": ("ottla.cli.commands.connect", "Run Kafka Connect and manage connectors."),
     "console": ("ottla.cli.commands.console", "Run the web console for any Kafka cluster."),
     "consume": ("ottla.cli.commands.consume", "Print the records of a topic."),
+    "dead-letters": ("ottla.cli.commands.dead_letters", "List and redrive the jobs that were given up."),
     "demo": ("ottla.cli.commands.demo", "Run the platform with live sample data."),
     "doctor": ("ottla.cli.commands.doctor", "Diagnose a cluster or a data directory."),
     "dump": ("ottla.cli.commands.dump", "Print the contents of data files."),

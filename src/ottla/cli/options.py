@@ -67,7 +67,10 @@ _CONNECTION: Final = (
 
 
 def output_option(shape: Any, *, formats: Sequence[str] = FORMATS) -> Callable[[CommandT], CommandT]:
-    """``-o/--output``: the parameter ``output``; ``-o help`` prints ``shape`` and ends the command."""
+    """``-o/--output``: the parameter ``output``; ``-o help`` prints ``shape`` and ends the command.
+
+    For a type that is slow to import, ``shape`` is a function that returns it.
+    """
 
     def read(ctx: click.Context, _parameter: click.Parameter, value: str) -> str:
         if value == "help":

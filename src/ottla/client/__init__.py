@@ -38,6 +38,9 @@ if TYPE_CHECKING:
     )
     from ottla.client._consumer.interceptors import ConsumerInterceptor
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+    from ottla.client._dead_letters.letters import DeadLetter
+    from ottla.client._dead_letters.reader import DeadLetterCount
+    from ottla.client._dead_letters.redrive import RedriveResult
     from ottla.client._errors import (
         AuthenticationError,
         AuthorizationError,
@@ -111,6 +114,8 @@ __all__ = [
     "ConsumerInterceptor",
     "ConsumerRecord",
     "CreatedTopic",
+    "DeadLetter",
+    "DeadLetterCount",
     "Delivery",
     "DeserializationError",
     "DuplicateEventError",
@@ -155,6 +160,7 @@ __all__ = [
     "RecordMetadata",
     "RecordTooLargeError",
     "RecordedEvent",
+    "RedriveResult",
     "RejectRecord",
     "RejectedRecord",
     "RetriableError",
@@ -201,6 +207,9 @@ _MODULES: Final = {
         "MemberDescription",
     ),
     "ottla.client._admin.share_groups": ("ShareGroupOffset",),
+    "ottla.client._dead_letters.letters": ("DeadLetter",),
+    "ottla.client._dead_letters.reader": ("DeadLetterCount",),
+    "ottla.client._dead_letters.redrive": ("RedriveResult",),
     "ottla.client._admin.transactions": (
         "ProducerState",
         "TransactionDescription",

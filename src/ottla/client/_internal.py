@@ -33,6 +33,7 @@ _MODULES: Final = {
     "ottla.client._consumer.decode": ("Fetched", "iter_batches"),
     "ottla.client._consumer.ranges": ("RangeRead",),
     "ottla.client._consumer.skipped": ("skipped_offsets", "take_skipped_ranges", "watch_fetches"),
+    "ottla.client._dead_letters.letters": ("DeadLetterId",),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.groups": ("GroupSnapshot",),
     "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot"),
@@ -67,6 +68,7 @@ if TYPE_CHECKING:
     from ottla.client._consumer.decode import Fetched, iter_batches
     from ottla.client._consumer.ranges import RangeRead
     from ottla.client._consumer.skipped import skipped_offsets, take_skipped_ranges, watch_fetches
+    from ottla.client._dead_letters.letters import DeadLetterId
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.groups import GroupSnapshot
     from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot

@@ -83,7 +83,7 @@ class WorkerGroup:
 
     def __init__(
         self,
-        config: Mapping[str, Any],
+        config: Mapping[str, Any] | Cluster,
         group_id: str,
         protocol_type: str,
         worker: GroupWorker,
@@ -92,10 +92,7 @@ class WorkerGroup:
         heartbeat_interval_ms: int = 3_000,
         rebalance_timeout_ms: int = 60_000,
     ) -> None:
-        options = admin_options(config)
-        servers = options.pop("bootstrap_servers")
-        known = {name: options[name] for name in ("tls", "sasl") if name in options}
-        self._cluster = Cluster(servers, client_id=options.get("client_id", group_id), **known)
+        self._cluster = config if isinstance(config, Cluster) else _cluster_of(config, group_id)
         self._coordinator = GroupCoordinator(self._cluster, group_id, waits=True)
         self._group_id, self._type, self._worker = group_id, protocol_type, worker
         self._session_ms, self._rebalance_ms = session_timeout_ms, rebalance_timeout_ms
@@ -258,6 +255,12 @@ class WorkerGroup:
             self._member_id = ""
         self._generation = -1
         raise error_of(code, f"group {self._group_id!r}: {code.description}")
+
+
+def _cluster_of(config: Mapping[str, Any], group_id: str) -> Cluster:
+    options = admin_options(config)
+    known = {name: options[name] for name in ("tls", "sasl") if name in options}
+    return Cluster(options["bootstrap_servers"], client_id=options.get("client_id", group_id), **known)
 
 
 def _error_code(response: Any) -> int:

@@ -10,7 +10,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.monitoring.jobs import JobStatus
-from ottla.monitoring.observers import applications, backups, buckets, consumer_groups, share_groups
+from ottla.monitoring.observers import applications, backups, buckets, consumer_groups, dead_letters, share_groups
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.operations.tiering import CHECK as TIERED_STORAGE
 
@@ -103,9 +103,20 @@ SHARE_GROUPS: Final = JobKind(
     show="ottla group describe {name}",
     after_stall="remove the cause, or restart a worker that hangs. `{show}` shows the backlog.",
     after_drops=(
-        "correct the workers, or raise the topic's retention, and send the records again. The group's "
-        "errors.deadletterqueue.topic.name keeps those that are given up."
+        "correct the workers, or raise the topic's retention, and send the records again. With "
+        "run(dead_letter_topic=...), those that are given up are kept."
     ),
+)
+DEAD_LETTERS: Final = JobKind(
+    name=dead_letters.KIND,
+    check="dead letters",
+    noun="share group",
+    metric="ottla_dead_letters",
+    label="group",
+    alert="DeadLetters",
+    observe=dead_letters.observe,
+    show="ottla dead-letters list {name}",
+    after_drops="`{show}` shows their errors. Remove the cause, and run `ottla dead-letters redrive {name}`.",
 )
 CONSUMER_GROUPS: Final = JobKind(
     name=consumer_groups.KIND,
@@ -153,6 +164,7 @@ KINDS: Final = (
     QUERIES,
     APPLICATIONS,
     SHARE_GROUPS,
+    DEAD_LETTERS,
     CONSUMER_GROUPS,
     BUCKETS,
     BACKUPS,

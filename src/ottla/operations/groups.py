@@ -1,15 +1,19 @@
 """Consumer groups, share groups and streams groups, with their offsets and lag."""
 
+import asyncio
 from collections.abc import Collection, Iterable, Mapping
+from typing import Final
 
 from msgspec.structs import replace
 
 from ottla.client import Admin, ErrorCode, KafkaError, MemberDescription, ShareGroupOffset
 from ottla.model import TopicPartition
-from ottla.operations.rows import GroupDescription, GroupMember, GroupPartition, GroupRow
+from ottla.operations.rows import DeadLetterTopic, GroupDescription, GroupMember, GroupPartition, GroupRow
 from ottla.operations.topics import existing_topics
 
 Offsets = dict[TopicPartition, int]
+
+DEAD_LETTER_SECONDS: Final = 5.0
 
 
 async def list_groups(admin: Admin, states: Iterable[str] = (), types: Iterable[str] = ()) -> list[GroupRow]:
@@ -47,6 +51,7 @@ async def describe_group(admin: Admin, name: str) -> GroupDescription:
         members=[_member(member) for member in group.members],
         partitions=partitions,
         in_flight=total_if_known([partition.in_flight for partition in partitions]),
+        dead_letters=await _dead_letters(admin, name) if group.type == "share" else [],
     )
 
 
@@ -125,6 +130,18 @@ def _member(member: MemberDescription) -> GroupMember:
         standby_tasks=list(member.standby_tasks),
         warmup_tasks=list(member.warmup_tasks),
     )
+
+
+async def _dead_letters(admin: Admin, name: str) -> list[DeadLetterTopic]:
+    """Return none if they cannot be counted: a broken dead-letter topic must not hide the group."""
+    try:
+        async with asyncio.timeout(DEAD_LETTER_SECONDS):
+            counts = (await admin.count_dead_letters([name]))[name]
+    except (TimeoutError, ConnectionError):
+        return []
+    if isinstance(counts, KafkaError):
+        return []
+    return [DeadLetterTopic(topic=count.topic, waiting=count.waiting, is_exact=count.is_exact) for count in counts]
 
 
 async def _share_partitions(admin: Admin, name: str, assigned: Iterable[TopicPartition]) -> list[GroupPartition]:

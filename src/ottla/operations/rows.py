@@ -104,6 +104,14 @@ class GroupPartition(Struct, frozen=True, kw_only=True):
     in_flight: int | None = None
 
 
+class DeadLetterTopic(Struct, frozen=True, kw_only=True):
+    """The dead letters of a share group that wait. Unless ``is_exact``, there are at most so many."""
+
+    topic: str
+    waiting: int
+    is_exact: bool
+
+
 class GroupDescription(Struct, frozen=True, kw_only=True):
     group: str
     type: str
@@ -115,6 +123,7 @@ class GroupDescription(Struct, frozen=True, kw_only=True):
     members: list[GroupMember]
     partitions: list[GroupPartition]
     in_flight: int | None = None
+    dead_letters: list[DeadLetterTopic] = []
 
 
 class BrokerRow(Struct, frozen=True, kw_only=True):

@@ -9,8 +9,8 @@ from pathlib import Path
 from harness import names
 from harness.browser import ConsolePage, expect
 from harness.started import ask
-from ottla.client import TopicPartition
-from ottla.client.sync import Admin, Producer
+from ottla.client import RejectRecord, ShareRecord, TopicPartition
+from ottla.client.sync import Admin, Producer, ShareConsumer
 
 
 def test_a_group_shows_what_it_loses(tab: ConsolePage, admin: Admin, producer: Producer, topic: str) -> None:
@@ -125,3 +125,36 @@ def test_a_share_group_is_reset_and_configured(tab: ConsolePage, admin: Admin, p
     tab.open(f"topics/{topic}")
     tab.act("topic.delete")
     expect(tab.dialog).to_contain_text(f"{group} (0 members, a backlog of 5 offsets)")
+
+
+def test_dead_letters_are_shown_as_text_and_redriven(
+    tab: ConsolePage, platform: dict[str, str], admin: Admin, producer: Producer, topic: str
+) -> None:
+    group = names.unique("workers")
+    schema = {"type": "record", "name": "Loan", "fields": [{"name": "book", "type": "string"}]}
+    schema_id = ask(f"{platform['registry']}/subjects/{topic}-value/versions", {"schema": json.dumps(schema)})["id"]
+    jobs = [b"\0" + schema_id.to_bytes(4) + b"\x08Emma", b"<b>bold</b>", b"third"]
+    producer.send_many(topic, jobs)
+    start = {"share.auto.offset.reset": "earliest"}
+    with ShareConsumer(platform["bootstrap"], group=group, topics=[topic], group_config=start) as consumer:
+
+        def reject(job: ShareRecord) -> None:
+            if job.offset == 2:
+                consumer.stop()
+            raise RejectRecord("<img src=x onerror=alert(1)>")
+
+        consumer.run(reject, concurrency=1, dead_letter_topic=f"dlq.{topic}")
+    tab.open(f"groups/{group}?tab=dead-letters")
+    expect(tab.row("Emma")).to_contain_text("RejectRecord: <img src=x onerror=alert(1)>")
+    tab.row("<b>bold</b>").locator(".disclosure").click()
+    tab.shows("in reject")
+    assert tab.page.locator("main tbody").locator("b, img").count() == 0
+    tab.row("Emma").get_by_role("checkbox").check()
+    tab.act("dead-letters.redrive")
+    expect(tab.dialog).to_contain_text(f"1 job to {topic}")
+    tab.confirm("Redrive")
+    tab.act("dead-letters.discard")
+    expect(tab.dialog).to_contain_text("2 dead letters will be discarded.")
+    tab.confirm("Discard")
+    tab.shows("No dead letters wait.")
+    assert admin.offsets(admin.describe_topics([topic])[0]) == {0: (0, 4)}

@@ -365,6 +365,14 @@ def queue_with_dead_letters(scene: Scene) -> str:
     return "parked"
 
 
+def redrive_and_reject(scene: Scene, name: str) -> None:
+    """Fewer dead letters wait afterwards than were acknowledged."""
+    with Admin(scene.bootstrap) as admin:
+        assert admin.redrive_dead_letters(name).sent == {name: 2}
+    with worker(scene, name) as consumer:
+        handle(consumer, 2, lambda offset: "reject" if offset == 2 else "accept")
+
+
 def reject_again(scene: Scene, name: str) -> None:
     send(scene.bootstrap, name, 1)
     with worker(scene, name) as consumer:
@@ -479,7 +487,7 @@ SCENARIOS = (
     Scenario(
         "share-group", "loss", queue_that_gives_up, "(delivery limit reached: 1, rejected: 1)", lose_again=reject_again
     ),
-    Scenario("share-group", "loss", queue_with_dead_letters, "(dead letters: 2)"),
+    Scenario("dead-letters", "loss", queue_with_dead_letters, "(dead letters: 2)", lose_again=redrive_and_reject),
     Scenario("share-group", "loss", overtaken_queue, f"({DELETED}: 7)", clear=delete_group),
     Scenario(
         "consumer-group",

@@ -69,6 +69,35 @@ export interface ClusterInfo {
   offline: number;
 }
 
+export interface DeadLetterPage {
+  rows: DeadLetterRow[];
+  has_more: boolean;
+}
+
+/** The fields are those of `DeadLetter`. */
+export interface DeadLetterRow {
+  id: string;
+  timestamp: Long;
+  group: string | null;
+  source_topic: string | null;
+  source_partition: Long | null;
+  source_offset: Long | null;
+  attempts: Long | null;
+  error: string | null;
+  traceback: string | null;
+  key: Rendered | null;
+  value: Rendered | null;
+  headers: [string, Rendered | null][];
+  missing: string | null;
+}
+
+/** The dead letters of a share group that wait. Unless `is_exact`, there are at most so many. */
+export interface DeadLetterTopic {
+  topic: string;
+  waiting: Long;
+  is_exact: boolean;
+}
+
 /** A record in a response. */
 export interface DecodedRecord {
   partition: number;
@@ -98,6 +127,7 @@ export interface GroupDescription {
   members: GroupMember[];
   partitions: GroupPartition[];
   in_flight: Long | null;
+  dead_letters: DeadLetterTopic[];
 }
 
 export interface GroupDetail {
@@ -302,6 +332,15 @@ export interface RecordPage {
   remaining: Long;
   leaderless: number[];
   key_access: KeyAccess | null;
+}
+
+/** What a redrive or a discard has done; after a dry run, what it would do. */
+export interface RedriveResult {
+  count: Long;
+  sent: Record<string, Long>;
+  skipped: Record<string, string>;
+  skipped_count: Long;
+  ends: string[];
 }
 
 /** A key or a value. `size` is that of the bytes, `cut` says whether the text is only the beginning. */

@@ -1,5 +1,6 @@
 """The tables of `ottla group describe`, for consumer groups, share groups and streams groups."""
 
+import shlex
 from typing import Final
 
 from ottla.cli.output.printing import RED, YELLOW, Column, print_columns, put, style
@@ -49,6 +50,8 @@ def print_description(group: GroupDescription, *, wide: bool) -> None:
     head = [group.group, state, group.type, style(lag_text(group), RED) if group.lag else lag_text(group)]
     if group.type == "share":
         head.append(f"in flight {UNKNOWN}" if group.in_flight is None else f"in flight {group.in_flight:,}")
+    if group.dead_letters:
+        head.append(_dead_letters_text(group))
     head.append(f"coordinator {group.coordinator}")
     if group.assignor:
         head.append(f"assignor {group.assignor}")
@@ -58,6 +61,8 @@ def print_description(group: GroupDescription, *, wide: bool) -> None:
     if group.members:
         put("\n")
         print_columns(group.members, STREAMS_MEMBERS if group.type == "streams" else MEMBERS, wide=wide)
+    if waiting := [row.topic for row in group.dead_letters if row.waiting]:
+        put(f"\ndead letters wait in {', '.join(waiting)}: `ottla dead-letters list {shlex.quote(group.group)}`\n")
 
 
 def lag_text(group: GroupDescription) -> str:
@@ -67,3 +72,9 @@ def lag_text(group: GroupDescription) -> str:
     if group.partitions and all(row.lag is not None for row in group.partitions):
         return f"backlog {group.lag:,}"
     return f"backlog at least {group.lag:,}" if group.lag else f"backlog {UNKNOWN}"
+
+
+def _dead_letters_text(group: GroupDescription) -> str:
+    total = sum(row.waiting for row in group.dead_letters)
+    bound = "" if all(row.is_exact for row in group.dead_letters) else "at most "
+    return style(f"dead letters {bound}{total:,}", RED) if total else "dead letters 0"

@@ -1,6 +1,6 @@
 """The output of ``-o help``: the shape of a command's JSON, derived from its struct."""
 
-from types import NoneType, UnionType
+from types import FunctionType, NoneType, UnionType
 from typing import Any, Final, Literal, Union, get_args, get_origin, get_type_hints
 
 import msgspec
@@ -10,6 +10,8 @@ _NAMES: Final = {str: "string", int: "integer", float: "number", bool: "boolean"
 
 def describe(shape: Any) -> str:
     """Format a type as indented JSON, with the names of types as values."""
+    if isinstance(shape, FunctionType):
+        shape = shape()
     return _of(shape, "")
 
 

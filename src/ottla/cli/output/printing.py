@@ -122,6 +122,11 @@ def coloured() -> bool:
     return sys.stdout.isatty() and "NO_COLOR" not in os.environ and os.environ.get("TERM") != "dumb"
 
 
+def printable(text: str) -> str:
+    """Escape line breaks and other characters in names and values that would damage a table or control the terminal."""
+    return "".join(c if c.isprintable() else f"\\x{ord(c):02x}" for c in text)
+
+
 def moment(milliseconds: int | None) -> str | None:
     """Format a time in milliseconds as UTC text; ``None`` if there is no time."""
     if milliseconds is None or milliseconds < 0:
@@ -204,8 +209,7 @@ def _cell(value: object) -> str:
         case tuple() | list():
             return ",".join(map(str, value)) or "-"
         case _:
-            # Escape line breaks and other characters in names and values that would damage the table.
-            return "".join(c if c.isprintable() else f"\\x{ord(c):02x}" for c in str(value))
+            return printable(str(value))
 
 
 def _line(cells: Sequence[str], widths: Sequence[int], right: Sequence[bool]) -> str:

@@ -72,7 +72,6 @@ class Readable:
         self._needs_registry = bool(options.schema or options.registry)
         self._config = config if self._needs_registry else {"max.retries": "0", **config}
         self._displays: dict[str, RecordDisplay] = {}
-        self._has_warned = False
 
     @property
     def decodes_keys(self) -> bool:
@@ -107,18 +106,7 @@ class Readable:
     def _registered(self) -> "RegisteredValues | None":
         if self._url is None:
             return None
-        from ottla.formats.display.registered import RegisteredValues
-
-        return RegisteredValues(registry_client(self._url, self._config), self._on_registry_failure)
-
-    def _on_registry_failure(self, error: "RegistryClientError") -> None:
-        if self._needs_registry:
-            from ottla.cli.calls.schemas import failure_of
-
-            raise failure_of(error) from None
-        if not self._has_warned:
-            say(f"values with a registered schema are printed as bytes: {error}")
-        self._has_warned = True
+        return registered_values(self._url, self._config, is_required=self._needs_registry)
 
     def _decoded(self, record: Record, display: RecordDisplay) -> Record:
         key = self._text("key", record.key, record, display)
@@ -135,6 +123,25 @@ class Readable:
         else:
             return data
         return JsonText(rendered.text.encode()) if rendered.form == "json" else rendered.text.encode()
+
+
+def registered_values(url: str, config: Mapping[str, str], *, is_required: bool) -> "RegisteredValues":
+    """Return the decoder of a registry. If that fails, it warns once, or raises ``Failure`` if required."""
+    from ottla.formats.display.registered import RegisteredValues
+
+    has_warned = False
+
+    def on_failure(error: "RegistryClientError") -> None:
+        nonlocal has_warned
+        if is_required:
+            from ottla.cli.calls.schemas import failure_of
+
+            raise failure_of(error) from None
+        if not has_warned:
+            say(f"values with a registered schema are printed as bytes: {error}")
+        has_warned = True
+
+    return RegisteredValues(registry_client(url, config), on_failure)
 
 
 def _decodings(options: DisplayOptions, form: str) -> dict[Part, Decoding]:

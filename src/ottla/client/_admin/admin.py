@@ -32,6 +32,9 @@ if TYPE_CHECKING:
     from ottla.client._admin.transactions import ProducerState, TransactionDescription, TransactionListing
     from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+    from ottla.client._dead_letters.letters import DeadLetter
+    from ottla.client._dead_letters.reader import DeadLetterCount
+    from ottla.client._dead_letters.redrive import RedriveResult
     from ottla.client._history.reader import KeyPage
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.wire.balancer import BalancerStatus
@@ -409,6 +412,56 @@ class Admin:
         from ottla.client._admin.in_flight import dead_letter_errors
 
         return await dead_letter_errors(self._cluster, group, partitions)
+
+    async def list_dead_letters(
+        self, group: str | None = None, *, topic: str | None = None, limit: int | None = 1000
+    ) -> "list[DeadLetter]":
+        """Return the oldest dead letters of a share group that are neither redriven nor discarded.
+
+        With only ``topic``, return that topic's records, which a connector or a streams application may have written.
+        """
+        from ottla.client._dead_letters.reader import list_letters
+
+        return await list_letters(self._cluster, group, topic, limit)
+
+    async def count_dead_letters(self, groups: Iterable[str]) -> "dict[str, list[DeadLetterCount] | KafkaError]":
+        """Return for each share group how many dead letters wait in each of its dead-letter topics."""
+        from ottla.client._dead_letters.reader import count_letters
+
+        return await count_letters(self._cluster, groups)
+
+    async def redrive_dead_letters(
+        self,
+        group: str,
+        ids: Iterable[str] | None = None,
+        *,
+        topic: str | None = None,
+        to: Literal["auto", "source", "retry"] = "auto",
+        before: Iterable[str] | None = None,
+        dry_run: bool = False,
+    ) -> "RedriveResult":
+        """Send the jobs of all waiting dead letters again, or of those with these ``ids``. After an error, call again.
+
+        ``to="source"`` sends a job to its own topic. ``"retry"`` sends it to the group's retry topic, which only
+        ``ShareConsumer.run`` reads. ``"auto"`` chooses that if another group reads the job's topic.
+        """
+        from ottla.client._dead_letters.redrive import redrive
+
+        return await redrive(self._cluster, group, ids, topic=topic, before=before, dry_run=dry_run, to=to)
+
+    async def discard_dead_letters(
+        self,
+        group: str,
+        ids: Iterable[str] | None = None,
+        *,
+        topic: str | None = None,
+        before: Iterable[str] | None = None,
+        dry_run: bool = False,
+    ) -> "RedriveResult":
+        """Leave all waiting dead letters, or those with these ``ids``, out of later lists and redrives."""
+        from ottla.client._dead_letters.redrive import discard
+
+        return await discard(self._cluster, group, ids, topic=topic, before=before, dry_run=dry_run)
 
     async def remove_members(
         self, group: str, *, member_ids: Iterable[str] = (), instance_ids: Iterable[str] = (), reason: str = ""

@@ -186,7 +186,9 @@ async def alter_group_offsets(
     group_id: str,
     offsets: Mapping[TopicPartition, int | OffsetAndMetadata],
     retention_ms: int | None = None,
+    member: tuple[str, int] | None = None,
 ) -> dict[TopicPartition, KafkaError | None]:
+    """Commit offsets. ``member`` is the id and the generation of a member of the group that commits them."""
     if retention_ms is not None and not 0 < retention_ms < 2**62:
         # The broker adds the current time to it, in 64 bits.
         raise ValueError(f"retention_ms must be positive and less than 2**62, not {retention_ms}")
@@ -206,6 +208,8 @@ async def alter_group_offsets(
     def request(peer: Peer) -> tuple[Message, int]:
         message = OffsetCommitRequest(group_id=group_id, topics=list(topics.values()))
         version = min(peer.version_of(ApiKey.OFFSET_COMMIT), BY_NAME_VERSION)
+        if member is not None:
+            message.member_id, message.generation_id_or_member_epoch = member
         if retention_ms is not None:
             message.retention_time_ms = retention_ms
             version = min(version, RETENTION_VERSION)

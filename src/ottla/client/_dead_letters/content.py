@@ -4,6 +4,7 @@ They have the broker's headers (KIP-1191), and more under the same prefix: the j
 """
 
 import traceback
+from types import TracebackType
 from typing import Final, NamedTuple
 
 from ottla.client._consumer.decode import ConsumerRecord, DeserializationError
@@ -19,6 +20,7 @@ EXCEPTION_STACKTRACE: Final = f"{HEADER_PREFIX}exception.stacktrace"
 MESSAGE_BYTES_MAX: Final = 2000
 STACKTRACE_BYTES_MAX: Final = 8000
 BRIEF_BYTES_MAX: Final = 200
+_WORKER_MODULES: Final = ("ottla.client.", "concurrent.futures.", "asyncio.")
 _CUT: Final = b"\n[...]\n"
 
 
@@ -85,9 +87,17 @@ def _exception_headers(error: BaseException | None, *, is_brief: bool) -> list[H
     ]
     if not is_brief:
         # A message may quote the whole job, and must not displace the frames.
-        parts = [_bounded(part, MESSAGE_BYTES_MAX).decode() for part in traceback.format_exception(error)]
+        formatted = traceback.format_exception(type(error), error, _from_handler(error.__traceback__))
+        parts = [_bounded(part, MESSAGE_BYTES_MAX).decode() for part in formatted]
         headers.append((EXCEPTION_STACKTRACE, _bounded("".join(parts), STACKTRACE_BYTES_MAX)))
     return headers
+
+
+def _from_handler(frames: TracebackType | None) -> TracebackType | None:
+    """Leave out the frames of the worker that has called the handler."""
+    while frames is not None and frames.tb_frame.f_globals.get("__name__", "").startswith(_WORKER_MODULES):
+        frames = frames.tb_next
+    return frames
 
 
 def _bounded(text: str, bytes_max: int) -> bytes:

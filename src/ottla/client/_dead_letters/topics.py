@@ -1,4 +1,4 @@
-"""Sets up the dead-letter topic of a share group, and finds it again (docs/design/coordinators.md#dead-letters).
+"""Sets up the dead-letter topic of a share group, and finds it again (docs/design/clients.md#dead-letters).
 
 On Ottla the group's settings name the topic, so that the broker writes there too. Apache Kafka's broker writes no dead
 letters. There the topic is known from the offsets of the consumer group that remembers what was redriven.
@@ -11,7 +11,7 @@ from typing import Final
 from ottla.client._admin.configs import ConfigResource, alter_configs, describe_configs
 from ottla.client._admin.groups import alter_group_offsets, group_offsets
 from ottla.client._admin.routing import TIMEOUT_MS, only, raise_first
-from ottla.client._admin.topics import NewTopic, create_topics
+from ottla.client._admin.topics import NewTopic, create_topics, list_offsets
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import Retries
@@ -159,7 +159,8 @@ async def register(cluster: Cluster, group_id: str, name: str) -> None:
         committed = await group_offsets(cluster, progress, [first], require_stable=False)
         raise_first(committed.values())
         if not committed and await may_write(cluster, name) is not None:
-            raise_first((await alter_group_offsets(cluster, progress, {first: 0}, PROGRESS_RETENTION_MS)).values())
+            start = only(await list_offsets(cluster, {first: "earliest"}, read_committed=False), first).offset
+            only(await alter_group_offsets(cluster, progress, {first: start}, PROGRESS_RETENTION_MS), first)
     except (ConnectionError, KafkaError) as error:
         logger.warning(
             "share group %(group)s: health checks do not see the dead letters in %(topic)s, and `ottla dead-letters` "

@@ -1,7 +1,7 @@
 """Gives up the jobs of a worker: writes the dead letter, and tells how to acknowledge the job.
 
 A job whose dead letter the worker has written is accepted, because for a rejected one the broker would write another.
-A job that has a dead-letter topic is rejected only if the broker then keeps it until it has written the dead letter.
+With ``dead_letter_topic``, a job is rejected only if the broker then keeps it until it has written the dead letter.
 """
 
 import asyncio
@@ -23,8 +23,8 @@ from ottla.client._share.requests import ShareSettings
 from ottla.wire.dead_letters import COPY_RECORD, TOPIC_NAME
 from ottla.wire.errors import ErrorCode, KafkaError
 
-SETTINGS_SECONDS: Final = 1.0
-"""How long the group's settings are cached. They can change while a worker runs."""
+CACHE_SECONDS: Final = 1.0
+"""How long the group's settings and the topic's state are cached. Both can change while a worker runs."""
 BACKOFF_SECONDS_MAX: Final = 10.0
 
 
@@ -45,6 +45,7 @@ class DeadLetters:
         self._producer: Producer | None = None
         self._configured: Destination | None = None
         self._configured_at = -inf
+        self._writable_at: dict[str, float] = {}
         self._lock = asyncio.Lock()
         """Jobs that fail together share one producer, and one look at the group's settings."""
         self._last_problem = ""
@@ -107,7 +108,7 @@ class DeadLetters:
         """Return the topic in the group's settings; None also if the user may not see them."""
         now = asyncio.get_running_loop().time
         async with self._lock:
-            if now() - self._configured_at > SETTINGS_SECONDS:
+            if now() - self._configured_at > CACHE_SECONDS:
                 settings = await topics.visible_settings(
                     self._cluster, ConfigResource("group", self._settings.group_id)
                 )
@@ -118,18 +119,26 @@ class DeadLetters:
 
     async def _write(self, topic: str, letters: list[Content]) -> None:
         """Write the first of these records that the topic takes."""
-        # A producer would wait for a missing topic until its timeout.
-        is_writable = await topics.may_write(self._cluster, topic)
-        if is_writable is None and self._topic is not None:
-            await self._prepare_topic(topic, for_broker=await topics.broker_writes_dead_letters(self._cluster))
-        elif is_writable is None:
-            raise ConfigError(f"the topic {topic} does not exist")
-        elif not is_writable:
-            raise error_of(ErrorCode.TOPIC_AUTHORIZATION_FAILED, f"this client's user needs Write on Topic:{topic}")
+        await self._require_writable(topic)
         for letter in letters[:-1]:
             with suppress(InvalidRecordError, RecordTooLargeError):
                 return await self._send(topic, letter)
         return await self._send(topic, letters[-1])
+
+    async def _require_writable(self, topic: str) -> None:
+        """Create the topic again if it was deleted. A producer would wait for it until its timeout."""
+        now = asyncio.get_running_loop().time
+        async with self._lock:
+            if now() - self._writable_at.get(topic, -inf) <= CACHE_SECONDS:
+                return
+            is_writable = await topics.may_write(self._cluster, topic)
+            if is_writable is None and self._topic is not None:
+                await self._prepare_topic(topic, for_broker=await topics.broker_writes_dead_letters(self._cluster))
+            elif is_writable is None:
+                raise ConfigError(f"the topic {topic} does not exist")
+            elif not is_writable:
+                raise error_of(ErrorCode.TOPIC_AUTHORIZATION_FAILED, f"this client's user needs Write on Topic:{topic}")
+            self._writable_at = {topic: now()}
 
     async def _send(self, topic: str, letter: Content) -> None:
         producer = await self._started_producer()
@@ -158,11 +167,12 @@ class DeadLetters:
         """Return True if retries do not help, and the broker will write the dead letter of a rejected job."""
         if not isinstance(failure, ConfigError | UnknownTopicError) and is_retriable(failure):
             return False
+        if self._topic is None:
+            # The program has asked only for the broker's dead letters.
+            return True
         try:
-            if not await topics.broker_writes_dead_letters(self._cluster):
-                return False
-            # Without the argument, the worker has tried only because the group has the settings.
-            return self._topic is None or await self._configured_destination() is not None
+            has_settings = await self._configured_destination() is not None
+            return has_settings and await topics.broker_writes_dead_letters(self._cluster)
         except (ConnectionError, KafkaError):
             return False
 

@@ -24,6 +24,9 @@ if TYPE_CHECKING:
     from ottla.client._cluster.cluster import RecoveryStrategy, TopicMetadata
     from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._consumer.offset_lookup import OffsetAndMetadata
+    from ottla.client._dead_letters.letters import DeadLetter
+    from ottla.client._dead_letters.reader import DeadLetterCount
+    from ottla.client._dead_letters.redrive import RedriveResult
     from ottla.client._history.reader import KeyPage
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.model import TopicPartition, Uuid
@@ -307,6 +310,52 @@ class Admin:
         Apache Kafka reports none.
         """
         return self._portal.run(self._client.share_group_dead_letter_errors(group, partitions))
+
+    def list_dead_letters(
+        self, group: str | None = None, *, topic: str | None = None, limit: int | None = 1000
+    ) -> list[DeadLetter]:
+        """Return the oldest dead letters of a share group that are neither redriven nor discarded.
+
+        With only ``topic``, return that topic's records, which a connector or a streams application may have written.
+        """
+        return self._portal.run(self._client.list_dead_letters(group, topic=topic, limit=limit))
+
+    def count_dead_letters(self, groups: Iterable[str]) -> dict[str, list[DeadLetterCount] | KafkaError]:
+        """Return for each share group how many dead letters wait in each of its dead-letter topics."""
+        return self._portal.run(self._client.count_dead_letters(groups))
+
+    def redrive_dead_letters(
+        self,
+        group: str,
+        ids: Iterable[str] | None = None,
+        *,
+        topic: str | None = None,
+        to: Literal["auto", "source", "retry"] = "auto",
+        before: Iterable[str] | None = None,
+        dry_run: bool = False,
+    ) -> RedriveResult:
+        """Send the jobs of all waiting dead letters again, or of those with these ``ids``. After an error, call again.
+
+        ``to="source"`` sends a job to its own topic. ``"retry"`` sends it to the group's retry topic, which only
+        ``ShareConsumer.run`` reads. ``"auto"`` chooses that if another group reads the job's topic.
+        """
+        return self._portal.run(
+            self._client.redrive_dead_letters(group, ids, topic=topic, to=to, before=before, dry_run=dry_run)
+        )
+
+    def discard_dead_letters(
+        self,
+        group: str,
+        ids: Iterable[str] | None = None,
+        *,
+        topic: str | None = None,
+        before: Iterable[str] | None = None,
+        dry_run: bool = False,
+    ) -> RedriveResult:
+        """Leave all waiting dead letters, or those with these ``ids``, out of later lists and redrives."""
+        return self._portal.run(
+            self._client.discard_dead_letters(group, ids, topic=topic, before=before, dry_run=dry_run)
+        )
 
     def remove_members(
         self, group: str, *, member_ids: Iterable[str] = (), instance_ids: Iterable[str] = (), reason: str = ""

@@ -13,6 +13,7 @@ from ottla.console.monitor.history import Series
 from ottla.console.monitor.topics import PartitionSummary, TopicSummary
 from ottla.console.records.decoder import DecodedRecord
 from ottla.console.records.reading import KeyAccess
+from ottla.formats.display.dead_letters import DeadLetterRow
 from ottla.operations.rows import BrokerRow, ClusterInfo, ConfigEntry, GroupDescription, LogDirRow, SeekRow
 
 
@@ -88,6 +89,11 @@ class RecordPage(Struct, frozen=True, kw_only=True):
 class GroupDetail(Struct, frozen=True, kw_only=True):
     group: GroupDescription
     lag: Series
+
+
+class DeadLetterPage(Struct, frozen=True, kw_only=True):
+    rows: list[DeadLetterRow]
+    has_more: bool
 
 
 class OffsetReset(Struct, frozen=True, kw_only=True):

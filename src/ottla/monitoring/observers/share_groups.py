@@ -66,7 +66,6 @@ def drops_of(snapshot: ClusterSnapshot, name: str, gaps: Gaps, now_ms: int) -> D
     counts = {
         "rejected": sum(own.rejected for own in losses),
         "delivery limit reached": sum(own.exhausted for own in losses),
-        "dead letters": sum(own.dead_letters for own in losses),
         REASON: deleted,
     }
     by_reason = {reason: count for reason, count in counts.items() if count}

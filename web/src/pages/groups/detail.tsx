@@ -7,6 +7,7 @@ import { compact, count, countOrUnknown, UNKNOWN } from "../../lib/format";
 import type { GroupDescription, GroupDetail, GroupMember, GroupPartition } from "../../lib/responses";
 import { href } from "../../lib/router";
 import { DeleteGroup, ResetOffsets } from "./actions";
+import { DeadLetters, waitingText } from "./dead-letters";
 import { termsOf } from "./terms";
 
 /** The group settings that apply to each type. A classic group has none. */
@@ -43,6 +44,7 @@ export function GroupPage({ name }: { name: string }) {
 
 function Sections({ group, lag }: GroupDetail) {
   const isShare = group.type === "share";
+  const hasDeadLetterTopic = group.dead_letters.length > 0;
   const terms = termsOf(group.type);
   const isPartial = group.partitions.some((row) => row.lag === null && (isShare || row.committed !== null));
   const names = SETTINGS[group.type];
@@ -53,6 +55,7 @@ function Sections({ group, lag }: GroupDetail) {
         values={{
           [terms.lag]: (isPartial ? "≥ " : "") + count(group.lag),
           ...(isShare && { "In flight": countOrUnknown(group.in_flight) }),
+          ...(hasDeadLetterTopic && { "Dead letters": waitingText(group.dead_letters) }),
           Members: group.members.length,
           Protocol: group.type,
           Assignor: group.assignor || UNKNOWN,
@@ -64,6 +67,7 @@ function Sections({ group, lag }: GroupDetail) {
         tabs={{
           offsets: ["Offsets", <Offsets {...group} />],
           members: ["Members", <Members {...group} />],
+          ...(hasDeadLetterTopic && { "dead-letters": ["Dead letters", <DeadLetters group={group.group} />] }),
           ...(names && { config: ["Configuration", settings] }),
         }}
       />

@@ -36,14 +36,14 @@ const readable = ({ text, form }: Rendered) =>
       })
     : text;
 
-function Summary({ content }: { content: Rendered | null }) {
+export function Summary({ content }: { content: Rendered | null }) {
   if (!content) return <i class="muted">null</i>;
   const text = readable(content).slice(0, SUMMARY_CHARACTERS);
   if (content.form === "undecodable") return <i class="muted">{text}</i>;
   return content.form === "json" ? <Json text={text} /> : <>{text}</>;
 }
 
-function Part({ title, content }: { title: string; content: Rendered | null }) {
+export function Part({ title, content }: { title: string; content: Rendered | null }) {
   const details = content
     ? `${FORMS[content.form]}, ${bytes(content.size)}${content.cut ? ", truncated" : ""}`
     : "null";
@@ -53,6 +53,16 @@ function Part({ title, content }: { title: string; content: Rendered | null }) {
         {title} <span class="muted">{details}</span>
       </h3>
       {content && <Code text={readable(content)} json={content.form === "json"} />}
+    </div>
+  );
+}
+
+export function Headers({ headers }: { headers: DecodedRecord["headers"] }) {
+  if (!headers.length) return null;
+  return (
+    <div>
+      <h3>Headers</h3>
+      <Code json={false} text={headers.map(([name, value]) => `${name}: ${value?.text ?? "null"}`).join("\n")} />
     </div>
   );
 }
@@ -128,15 +138,7 @@ export function RecordRow({ topic, record, decoding, onOpen }: RecordProps & { o
             <div class="stack">
               <Part title="Key" content={record.key} />
               <Part title="Value" content={record.value} />
-              {headers.length > 0 && (
-                <div>
-                  <h3>Headers</h3>
-                  <Code
-                    json={false}
-                    text={headers.map(([name, value]) => `${name}: ${value?.text ?? "null"}`).join("\n")}
-                  />
-                </div>
-              )}
+              <Headers headers={headers} />
               <RecordActions topic={topic} record={record} decoding={decoding} />
             </div>
           </td>
