@@ -98,6 +98,36 @@ def jaas(mechanism: str, **options: str) -> str:
     return " ".join((LOGIN_MODULES[mechanism], "required", *(f'{key}="{text}"' for key, text in options.items()))) + ";"
 
 
+def closed_cluster(*users: str) -> dict[str, str]:
+    """Return the settings of nodes that need a SASL login on both listeners, and allow nothing without an ACL.
+
+    The password of each of these PLAIN users is its name. The user `node` is the only super user.
+    """
+    passwords = {f"user_{name}": name for name in ("node", *users)}
+    entry = jaas("PLAIN", username="node", password="node", **passwords)
+    return {
+        "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:SASL_PLAINTEXT",
+        "inter.broker.listener.name": "PLAINTEXT",
+        "sasl.enabled.mechanisms": "PLAIN",
+        "sasl.mechanism.controller.protocol": "PLAIN",
+        "sasl.mechanism.inter.broker.protocol": "PLAIN",
+        "listener.name.plaintext.plain.sasl.jaas.config": entry,
+        "listener.name.controller.plain.sasl.jaas.config": entry,
+        "authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
+        "super.users": "User:node",
+    }
+
+
+def plain_login(user: str) -> dict[str, str]:
+    """Return the client settings of a user of ``closed_cluster``."""
+    return {
+        "security.protocol": "SASL_PLAINTEXT",
+        "sasl.mechanism": "PLAIN",
+        "sasl.username": user,
+        "sasl.password": user,
+    }
+
+
 def unsigned_token(**claims: Any) -> str:
     """Return a JSON Web Token of alice without a signature."""
 

@@ -29,6 +29,10 @@ class Operator:
         self.processes: dict[int, subprocess.Popen[bytes]] = {}
         self.addresses: dict[int, str] = {}
         self.transcript = ""
+        self.login: Mapping[str, str] = {}
+        """The operator's client settings."""
+        self.secrets: Mapping[str, str] = {}
+        """The settings that the operator copies from an old node's file, if the command asks for that."""
 
     @property
     def bootstrap(self) -> str:
@@ -61,6 +65,7 @@ class Operator:
     def step(self, target: str) -> dict[str, Any]:
         ports = [f"--port={free_port()}" for _ in range(2)]
         options = ["--to", target, *ports, "--save", "--no-wait", "--yes", "-o", "json", "-b", self.bootstrap]
+        options += [f"-X{name}={value}" for name, value in self.login.items()]
         command = [*ottla_command(), "cluster", "migrate", *options]
         done = subprocess.run(command, capture_output=True, text=True, cwd=self.directory, timeout=SECONDS, check=False)
         self.transcript += done.stderr
@@ -72,6 +77,8 @@ class Operator:
         node_id = node["node_id"]
         *preparations, (program, *arguments) = map(shlex.split, node["commands"])
         file = self.directory / node["file"]
+        with file.open("a") as properties:
+            properties.writelines(f"{name}={self.secrets[name]}\n" for name in node["hidden"])
         for script, *options in preparations:
             assert script == "kafka-storage.sh"
             with chdir(self.directory):
@@ -91,7 +98,7 @@ class Operator:
 
         def has_joined() -> bool:
             assert self.is_running(node_id), log.read_text()[-3000:]
-            with suppress(KafkaError), Admin(others) as admin:
+            with suppress(KafkaError), Admin.from_config({"bootstrap.servers": others, **self.login}) as admin:
                 quorum = admin.describe_quorum()
                 nodes = admin.describe_cluster().brokers if node_id in self.addresses else quorum.voters
                 return any(known.node_id == node_id for known in nodes)

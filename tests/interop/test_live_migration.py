@@ -14,11 +14,13 @@ from random import Random
 import pytest
 
 from harness.clusters import ApacheNode, OttlaNode
+from harness.credentials import closed_cluster, plain_login
 from harness.exact_copy import COPY, SOURCE, ExactCopy
 from harness.live_migration import SECONDS, SMALL_JVM, Operator
 from harness.processes import free_port, wait_until
-from ottla.client.sync import Admin
-from ottla.model import Uuid
+from ottla.client import Acl, AclFilter, AuthorizationError
+from ottla.client.sync import Admin, Consumer, Producer
+from ottla.model import TopicPartition, Uuid
 
 pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
 pytestmark = [pytest.mark.soak, pytest.mark.usefixtures("apache_kafka")]
@@ -69,6 +71,7 @@ def start_kafka(operator: Operator, layout: tuple[str, ...]) -> None:
             "transaction.state.log.min.isr": str(min(replicas, 2)),
             "min.insync.replicas": str(min(replicas, 2)),
             "log.cleaner.dedupe.buffer.size": "4000000",
+            **operator.secrets,
         }
         if "broker" not in roles[node_id]:
             node.port = node.controller_port
@@ -132,3 +135,35 @@ def test_a_cluster_moves_and_returns_under_load(operator: Operator, source: str,
         load.bootstrap = operator.bootstrap
         # On a busy machine, the copies have fallen behind.
         load.finish(seconds=600)
+
+
+@pytest.mark.timeout(1200)
+@pytest.mark.parametrize("layout", ["one-node", "separate-controller"])
+def test_a_cluster_with_logins_and_acls_moves_and_returns(operator: Operator, layout: str) -> None:
+    """The operator is no super user."""
+    operator.secrets = closed_cluster("operator", "alice")
+    operator.login = plain_login("operator")
+    start_kafka(operator, LAYOUTS[layout])
+    acls = [Acl("topic", SOURCE, "User:alice", "all", "allow")]
+    acls += [Acl("cluster", "kafka-cluster", "User:operator", operation) for operation in ("alter", "alter_configs")]
+    acls += [Acl("topic", "*", "User:operator", operation) for operation in ("describe", "alter_configs")]
+    with Admin.from_config({"bootstrap.servers": operator.bootstrap, **plain_login("node")}) as admin:
+        admin.create_acls(acls)
+        for topic in (SOURCE, COPY):
+            admin.create_topic(topic)
+
+    def use(value: bytes) -> None:
+        with Producer.from_config({"bootstrap.servers": operator.bootstrap, **plain_login("alice")}) as producer:
+            producer.send(SOURCE, value)
+            with pytest.raises(AuthorizationError):
+                producer.send(COPY, value)
+
+    use(b"first")
+    for target in ("ottla", "kafka"):
+        operator.migrate(target)
+        use(target.encode())
+        with Admin.from_config({"bootstrap.servers": operator.bootstrap, **operator.login}) as admin:
+            assert len(admin.describe_acls(AclFilter())) == len(acls)
+    with Consumer.from_config({"bootstrap.servers": operator.bootstrap, **plain_login("alice")}) as consumer:
+        values = [record.value for batch in consumer.read_ranges([TopicPartition(SOURCE, 0)]) for record in batch]
+    assert values == [b"first", b"ottla", b"kafka"]

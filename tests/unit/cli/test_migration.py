@@ -6,6 +6,7 @@ from random import Random
 from msgspec.structs import replace
 
 from harness.configurations.files import CORPUS, read_sections, refusal
+from harness.credentials import closed_cluster
 from harness.memberships import member, membership
 from harness.tables import each_row
 from ottla.cli.migration.checks import Contents, check_cluster
@@ -176,3 +177,12 @@ def test_a_secured_cluster_qualifies_if_ottla_starts_with_its_configuration(name
     found = failures(membership([node, voter]), "ottla")
     expected = refusal(sections).split("\n")[0]
     assert expected in found if expected else not found
+
+
+def test_a_cluster_with_acls_qualifies_although_kafka_hides_its_users() -> None:
+    node = member(1, "kafka", file=closed_cluster())
+    hidden = replace(node.settings["super.users"], value=None)
+    assert not failures(membership([node]), "ottla")
+    assert not failures(membership([replace(node, settings={**node.settings, "super.users": hidden})]), "ottla")
+    without = {name: entry for name, entry in node.settings.items() if name != "super.users"}
+    assert "as its SASL user, which is not in" in failures(membership([replace(node, settings=without)]), "ottla")

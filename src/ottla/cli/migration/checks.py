@@ -23,6 +23,7 @@ TESTED_KAFKA_RELEASE: Final = "4.3"
 """The release whose feature levels are ``FRESH_LEVELS``."""
 _MANAGED_DOMAINS: Final = (".aivencloud.com", ".confluent.cloud", ".redpanda.com", ".servicebus.windows.net")
 _SERVICE_TOPICS: Final = ("_schemas", "connect-configs", "_confluent-ksql-")
+_SUPER_USERS: Final = "super.users"
 _STAND_IN: Final = "hidden"
 _STAND_IN_LOGINS: Final = " ".join(
     f'{module} required username="{_STAND_IN}" password="{_STAND_IN}" user_{_STAND_IN}="{_STAND_IN}" '
@@ -177,10 +178,16 @@ def _settings_for_ottla(cluster: Membership, member: Member) -> Iterator[HealthR
     settings = {name: value for name, value in given.items() if broker_key(name) is not None}
     # Apache Kafka hides passwords, and reads logins also from a JAAS file.
     secrets = {name: _STAND_IN for name in hidden if _is_password(name) and not name.endswith("sasl.jaas.config")}
+    # The nodes' own user is hidden too. If there are super users, it is taken to be one of them.
+    if _SUPER_USERS in hidden:
+        settings[_SUPER_USERS] = "User:ANONYMOUS"
+    if _SUPER_USERS in settings:
+        settings[_SUPER_USERS] += f";User:{_STAND_IN}"
     errors = list(_refusals({**settings, **secrets, "sasl.jaas.config": _STAND_IN_LOGINS}))
     for error in errors:
         fix = f"change that on Apache Kafka first, or {OTHER_WAYS}."
-        yield problem("settings", f"Ottla would not start: {error.message}", fix)
+        reason = error.message.replace(f"User:{_STAND_IN}", "its SASL user")
+        yield problem("settings", f"Ottla would not start: {reason}", fix)
     if errors:
         return
     yield ok("settings", "Ottla supports the listeners, their security, and the authorizer")
