@@ -41,6 +41,8 @@ class ClusterSnapshot(Struct, frozen=True, kw_only=True):
     moves: Mapping[TopicPartition, Reassignment]
     offline: frozenset[TopicPartition]
     brokers: Mapping[int, Broker] = {}
+    draining: frozenset[int] = frozenset()
+    """The nodes that must get no replicas."""
     unlisted_topics: frozenset[str] = frozenset()
     """They have logs but no metadata: this user may not describe them, or they were just created or deleted."""
 
@@ -86,7 +88,13 @@ async def picture(admin: Admin, *, traffic_seconds: float = 0) -> ClusterSnapsho
     )
     unlisted = frozenset(partition.topic for partition, _ in sizes) - {topic.name for topic in topics}
     return ClusterSnapshot(
-        partitions=partitions, racks=racks, moves=moves, offline=offline, brokers=brokers, unlisted_topics=unlisted
+        partitions=partitions,
+        racks=racks,
+        moves=moves,
+        offline=offline,
+        brokers=brokers,
+        draining=draining,
+        unlisted_topics=unlisted,
     )
 
 

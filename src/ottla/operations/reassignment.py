@@ -5,6 +5,7 @@ topics. It is removed when none of these replicas is being added any more.
 """
 
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import msgspec
@@ -22,6 +23,7 @@ from ottla.wire.balancer import BalancerStatus
 RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
 THROTTLED: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
 Changes = dict[ConfigResource, dict[str, str | ConfigChange | None]]
+Settings = dict[ConfigResource, dict[str, str]]
 
 
 class _Line(msgspec.Struct):
@@ -83,7 +85,7 @@ async def start(
 ) -> dict[str, KafkaError]:
     """Start the moves of a plan. Return the errors of the rejected partitions."""
     if throttle is not None:
-        await _alter_throttles(admin, _throttle(picture, plan, throttle), warn)
+        await alter_throttles(admin, _throttle(picture, plan, throttle), warn)
     if moving := [partition for partition in plan if partition in picture.moves]:
         # Apache Kafka 4.3.1 never ends a move whose new target is the old place, so the first move is taken back.
         await admin.alter_reassignments(dict.fromkeys(moving))
@@ -105,7 +107,7 @@ async def remove_throttle(admin: Admin, warn: Warn) -> bool:
     changes = await throttles(admin)
     if not changes or await is_throttling(admin, await moves_in_progress(admin)):
         return False
-    await _alter_throttles(admin, changes, warn)
+    await alter_throttles(admin, changes, warn)
     return True
 
 
@@ -131,19 +133,29 @@ async def throttles(admin: Admin) -> Changes:
 
     A rate without throttled replicas limits nothing, so brokers are asked only if there are such replicas.
     """
+    found = await throttled_replicas(admin)
+    if found:
+        found |= await throttle_rates(admin)
+    return {resource: dict.fromkeys(settings) for resource, settings in found.items()}
+
+
+async def throttled_replicas(admin: Admin) -> Settings:
+    """Return the lists of throttled replicas that topics have."""
     topics = [ConfigResource("topic", topic.name) for topic in await admin.list_topics(internal=True)]
-    changes = _own(await admin.describe_configs(topics, names=THROTTLED), "topic") if topics else {}
-    if changes:
-        for broker in (await admin.describe_cluster()).brokers:
-            try:
-                rates = await admin.describe_configs([ConfigResource("broker", str(broker.node_id))], names=RATES)
-            except ConnectionError:
-                continue
-            changes |= _own(rates, "broker")
-    return changes
+    return _own(await admin.describe_configs(topics, names=THROTTLED), "topic") if topics else {}
 
 
-async def _alter_throttles(admin: Admin, changes: Changes, warn: Warn) -> None:
+async def throttle_rates(admin: Admin) -> Settings:
+    """Return the rates that are set on single brokers. A broker that does not answer is left out."""
+    found: Settings = {}
+    for broker in (await admin.describe_cluster()).brokers:
+        with suppress(ConnectionError):
+            rates = await admin.describe_configs([ConfigResource("broker", str(broker.node_id))], names=RATES)
+            found |= _own(rates, "broker")
+    return found
+
+
+async def alter_throttles(admin: Admin, changes: Changes, warn: Warn) -> None:
     """Make the changes. Only a broker itself can change its rate, so one that does not answer is left out."""
     for resource, rates in changes.items():
         if resource.kind == "broker":
@@ -155,14 +167,14 @@ async def _alter_throttles(admin: Admin, changes: Changes, warn: Warn) -> None:
         raise_first(await admin.alter_configs(topics))
 
 
-def _own(configs: Mapping[ConfigResource, list[ConfigValue] | KafkaError], source: str) -> Changes:
-    """Return the changes that remove the values that each resource has of its own."""
+def _own(configs: Mapping[ConfigResource, list[ConfigValue] | KafkaError], source: str) -> Settings:
+    """Return the values that each resource has of its own."""
     found = {
-        resource: [entry.name for entry in entries if entry.source_name == source and entry.value]
+        resource: {entry.name: entry.value for entry in entries if entry.source_name == source and entry.value}
         for resource, entries in configs.items()
         if not isinstance(entries, KafkaError)
     }
-    return {resource: dict.fromkeys(names) for resource, names in found.items() if names}
+    return {resource: values for resource, values in found.items() if values}
 
 
 async def cancel(admin: Admin, partitions: Sequence[TopicPartition], warn: Warn) -> dict[str, KafkaError | None]:

@@ -27,6 +27,7 @@ def departure(
     is_recorded: bool = False,
     features: Mapping[str, int] | None = None,
     usable_gib: Mapping[int, float] = {},
+    draining: frozenset[int] = frozenset(),
     **given: Any,
 ) -> Departure:
     """Return the departure of the first member. Each partition has 1 GiB, and each known disk 100 GiB."""
@@ -46,7 +47,9 @@ def departure(
     return Departure(
         node=members[0],
         cluster=membership(members, defaults=defaults, features=features),
-        snapshot=ClusterSnapshot(partitions=partitions, racks=brokers, moves={}, offline=offline, brokers=disks),
+        snapshot=ClusterSnapshot(
+            partitions=partitions, racks=brokers, moves={}, offline=offline, brokers=disks, draining=draining
+        ),
         **given,
     )
 

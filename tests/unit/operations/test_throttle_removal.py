@@ -1,4 +1,7 @@
-"""The throttle of a reassignment lasts as long as the moves that it covers. Covers: operations/reassignment."""
+"""The throttle of a reassignment lasts as long as the moves that it covers.
+
+Covers: operations/reassignment, operations/membership/drain_throttle.
+"""
 
 from collections.abc import Iterable, Mapping, Sequence
 from types import SimpleNamespace
@@ -6,12 +9,17 @@ from typing import cast
 
 import pytest
 
-from ottla.client import Admin, ConfigResource, ConfigValue, Reassignment
+from ottla.balancing.cluster import Placement
+from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, Reassignment
 from ottla.model import TopicPartition
+from ottla.operations.membership.drain_throttle import DrainThrottle
+from ottla.operations.partitions import ClusterSnapshot
 from ottla.operations.reassignment import remove_throttle
 
 FOLLOWERS = "follower.replication.throttled.replicas"
+RATE = "follower.replication.throttled.rate"
 TOPIC_SOURCE = 1
+BROKER_SOURCE = 2
 
 
 class OneMove:
@@ -45,3 +53,78 @@ async def test_another_move_of_the_same_topic_does_not_keep_a_throttle(before: s
     cluster = OneMove(before)
     await remove_throttle(cast("Admin", cluster), pytest.fail)
     assert cluster.throttled == after
+
+
+class Configured:
+    """The settings of three brokers and of the topic orders, by the name of their resource."""
+
+    def __init__(self, settings: Mapping[tuple[str, str], str]) -> None:
+        self.settings = dict(settings)
+
+    async def list_topics(self, *, internal: bool) -> list[SimpleNamespace]:
+        return [SimpleNamespace(name="orders")]
+
+    async def describe_cluster(self) -> SimpleNamespace:
+        return SimpleNamespace(brokers=[SimpleNamespace(node_id=node_id) for node_id in (1, 2, 3)])
+
+    async def list_reassignments(self) -> dict[TopicPartition, Reassignment]:
+        return {}
+
+    async def describe_configs(
+        self, resources: Iterable[ConfigResource], *, names: Sequence[str]
+    ) -> dict[ConfigResource, list[ConfigValue]]:
+        def value(resource: ConfigResource, name: str) -> ConfigValue:
+            source = TOPIC_SOURCE if resource.kind == "topic" else BROKER_SOURCE
+            text = self.settings.get((resource.name, name))
+            return ConfigValue(name=name, value=text, source=source, read_only=False, sensitive=False)
+
+        return {resource: [value(resource, name) for name in names] for resource in resources}
+
+    async def alter_configs(
+        self, changes: Mapping[ConfigResource, Mapping[str, str | ConfigChange | None]]
+    ) -> dict[ConfigResource, None]:
+        for resource, changed in changes.items():
+            for name, change in changed.items():
+                entries = [entry for entry in self.settings.pop((resource.name, name), "").split(",") if entry]
+                if isinstance(change, ConfigChange):
+                    given = (change.value or "").split(",")
+                    kept = [entry for entry in entries if entry not in given]
+                    self.settings[resource.name, name] = ",".join(
+                        kept + given if change.operation == "append" else kept
+                    )
+                elif change is not None:
+                    self.settings[resource.name, name] = change
+        return dict.fromkeys(changes)
+
+
+@pytest.mark.parametrize(
+    ("users", "is_interrupted"),
+    [
+        ({}, False),
+        ({}, True),
+        ({("3", RATE): "7"}, False),
+        ({("3", RATE): "7", ("orders", FOLLOWERS): "1:3"}, False),
+        ({("orders", FOLLOWERS): "0:1"}, False),
+        ({("orders", FOLLOWERS): "*"}, False),
+    ],
+)
+async def test_a_drain_leaves_the_throttles_as_it_found_them(
+    users: dict[tuple[str, str], str], is_interrupted: bool
+) -> None:
+    cluster = Configured(users)
+    admin = cast("Admin", cluster)
+    moved = TopicPartition("orders", 0)
+    placed = {moved: Placement(replicas=(1, 2), isr=(1, 2))}
+    snapshot = ClusterSnapshot(partitions=placed, racks=dict.fromkeys((1, 2, 3)), moves={}, offline=frozenset())
+    said: list[str] = []
+
+    throttle = await DrainThrottle.read(admin, 1, said.append, is_resumed=False)
+    await throttle.add(snapshot, {moved: (3, 2)}, 1000)
+    followers = cluster.settings["orders", FOLLOWERS]
+    assert followers == "*" or ("0:3" in followers and "*" not in followers)
+    assert cluster.settings["3", RATE] == users.get(("3", RATE), "1000")
+    assert said == [f"broker 3 keeps its own {RATE}=7"] * (("3", RATE) in users)
+    if is_interrupted:
+        throttle = await DrainThrottle.read(admin, 1, said.append, is_resumed=True)
+    await throttle.remove()
+    assert cluster.settings == users

@@ -6,7 +6,6 @@ Before each step it reads the cluster and repeats the checks of ``operations.mem
 import asyncio
 import time
 from collections.abc import Collection
-from contextlib import suppress
 from typing import Final, assert_never
 
 from msgspec import Struct
@@ -18,7 +17,7 @@ from ottla.client import Admin, AuthorizationError, ConfigResource, ErrorCode, K
 from ottla.client._internal import is_retriable
 from ottla.model.decommissioned import decommission_key
 from ottla.operations import reassignment
-from ottla.operations.draining import ALL_BROKERS, CORDONED, draining_brokers
+from ottla.operations.draining import ALL_BROKERS, CORDONED
 from ottla.operations.errors import OperationError, raise_first
 from ottla.operations.membership.decommission import (
     OVERRIDABLE,
@@ -29,6 +28,7 @@ from ottla.operations.membership.decommission import (
     drain_plan,
     next_step,
 )
+from ottla.operations.membership.drain_throttle import DrainThrottle
 from ottla.operations.membership.members import Member, Membership, read_membership
 from ottla.operations.partitions import min_isr, picture
 from ottla.operations.reassignment_plan import Plan
@@ -87,6 +87,7 @@ class Decommissioning:
         self._node_id = node_id
         self._options = options
         self._preferred = preferred
+        self._throttle: DrainThrottle | None = None
         self._is_throttle_removed = False
         self._is_vote_removed = False
         self._stop_awaited_since: float | None = None
@@ -104,7 +105,6 @@ class Decommissioning:
             cluster=cluster,
             snapshot=snapshot,
             denied_topics=await _denied(self._admin, snapshot.unlisted_topics),
-            draining=await draining_brokers(self._admin),
             preferred=self._preferred,
             has_rejoined=node.vote is not None and self._is_vote_removed,
         )
@@ -144,15 +144,18 @@ class Decommissioning:
             raise OperationError(f"node {self._node_id} cannot leave: {failure.finding}", failure.fix)
         departure = assessment.departure
         step = next_step(departure)
+        if self._throttle is None:
+            is_resumed = step is not Step.RECORD
+            self._throttle = await DrainThrottle.read(self._admin, self._node_id, say, is_resumed=is_resumed)
         if step not in (Step.RECORD, Step.DRAIN) and not self._is_throttle_removed:
-            await reassignment.remove_throttle(self._admin, say)
+            await self._throttle.remove()
             self._is_throttle_removed = True
         match step:
             case Step.RECORD:
                 await self._cordon(departure)
                 raise_first(await self._admin.alter_configs({ALL_BROKERS: {decommission_key(self._node_id): "true"}}))
             case Step.DRAIN:
-                await self._drain(departure, assessment.plan)
+                await self._drain(departure, assessment.plan, self._throttle)
             case Step.REMOVE_VOTE:
                 await self._remove_vote(departure.node)
             case Step.STOP:
@@ -170,30 +173,24 @@ class Decommissioning:
             resource = ConfigResource("broker", str(self._node_id))
             raise_first(await self._admin.alter_configs({resource: {CORDONED: "*"}}))
 
-    async def _drain(self, departure: Departure, plan: Plan) -> None:
+    async def _drain(self, departure: Departure, plan: Plan, throttle: DrainThrottle) -> None:
         snapshot = departure.snapshot
         moving = [partition for partition, move in snapshot.moves.items() if self._node_id in move.replicas]
         self._is_throttle_removed = False
         if plan:
             say(f"moving {count_text(len(plan), 'replica')} off broker {self._node_id}")
-            raise_first(await reassignment.start(self._admin, snapshot, plan, self._options.throttle, say))
+            await throttle.add(snapshot, plan, self._options.throttle)
+            raise_first(await reassignment.start(self._admin, snapshot, plan, None, say))
         elif moving:
             say(f"waiting for {count_text(len(moving), 'replica')} to move off broker {self._node_id}")
             # The moves of the continuous balancer have their own rate, and nothing would remove this one.
             if await reassignment.is_throttling(self._admin, snapshot.moves):
-                await self._change_throttle(snapshot.racks)
+                await throttle.set_rate(snapshot.racks, self._options.throttle)
         else:
             return
         await reassignment_progress.follow(self._admin, {*plan, *moving})
         # The next step reads a broker's metadata, which follows the controller's.
         await reassignment_progress.not_moved(self._admin, plan)
-
-    async def _change_throttle(self, brokers: Collection[int]) -> None:
-        """Apply this run's rate to the reassignments of an earlier run."""
-        rates = dict.fromkeys(reassignment.RATES, str(self._options.throttle))
-        for broker in brokers:
-            with suppress(ConnectionError):
-                raise_first(await self._admin.alter_configs({ConfigResource("broker", str(broker)): rates}))
 
     async def _remove_vote(self, node: Member) -> None:
         assert node.vote is not None

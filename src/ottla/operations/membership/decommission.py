@@ -51,8 +51,6 @@ class Departure(Struct, frozen=True, kw_only=True):
     node: Member
     cluster: Membership
     snapshot: ClusterSnapshot
-    draining: frozenset[int] = frozenset()
-    """The brokers that take no replicas."""
     preferred: Collection[int] = ()
     """The brokers that get the replicas where possible."""
     min_isr: Mapping[str, int] = {}
@@ -64,7 +62,7 @@ class Departure(Struct, frozen=True, kw_only=True):
     @property
     def targets(self) -> dict[int, str | None]:
         """The brokers that can take the replicas, with their racks."""
-        excluded = self.draining | {self.node.node_id}
+        excluded = self.snapshot.draining | {self.node.node_id}
         return {node_id: rack for node_id, rack in self.snapshot.racks.items() if node_id not in excluded}
 
     @property
