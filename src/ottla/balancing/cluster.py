@@ -59,6 +59,8 @@ class Broker(Struct, frozen=True, kw_only=True):
     """What it may receive; negative if not even an empty replica."""
     margin: int = 0
     """What it can receive in addition before its disks are full. Only a move that a user asks for may use it."""
+    repair_margin: int = 0
+    """The part of ``margin`` for replicas of lost brokers that no other broker has room for."""
     excess: int = 0
     """What has to leave its nearly full disks."""
     crowded: frozenset[TopicPartition] = frozenset()
@@ -78,6 +80,7 @@ def broker_with(directories: Sequence[DirectoryLoad], *, rack: str | None, assig
     """
     known = [directory for directory in directories if directory.total_bytes > 0]
     rooms = []
+    repair_rooms = []
     free_bytes = 0
     excess = 0
     crowded: set[TopicPartition] = set()
@@ -87,6 +90,8 @@ def broker_with(directories: Sequence[DirectoryLoad], *, rack: str | None, assig
         room = _room(directory, levels, HEADROOM)
         if not directory.cordoned:
             rooms.append(room)
+            # A disk that a repair has filled up to its reserve would stop the producers that it was to protect.
+            repair_rooms.append(max(room, directory.usable_bytes - (levels.warning + levels.reserve) // 2))
             free_bytes += max(directory.usable_bytes - levels.resume, 0)
         if _room(directory, levels, 1) < 0:
             excess -= room
@@ -98,6 +103,7 @@ def broker_with(directories: Sequence[DirectoryLoad], *, rack: str | None, assig
         capacity=sum(directory.total_bytes for directory in known),
         room=min(rooms, default=UNLIMITED),
         margin=free_bytes - min(rooms, default=0),
+        repair_margin=min(repair_rooms, default=0) - min(rooms, default=0),
         excess=excess,
         crowded=frozenset(crowded),
         full=full,

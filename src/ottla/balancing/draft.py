@@ -131,6 +131,11 @@ class Draft:
         room = self._room.get(broker)
         return room is not None and room + self.brokers[broker].margin >= self.bytes_to_copy(number, broker)
 
+    def fits_repair(self, number: int, broker: int) -> bool:
+        """Like ``fits``, but the disks keep a distance from their reserve."""
+        room = self._room.get(broker)
+        return room is not None and room + self.brokers[broker].repair_margin >= self.bytes_to_copy(number, broker)
+
     def rack_count(self, replicas: Iterable[int]) -> int:
         """Return the number of failure domains. A broker without a rack is one of its own."""
         return len({self._racks.get(broker, broker) for broker in replicas})

@@ -25,12 +25,11 @@ from ottla.metadata.controller.state import ControllerState, MetadataDecision
 from ottla.metadata.image import NO_LEADER, ClusterImage, PartitionImage, ResourceType
 from ottla.metadata.record import MetadataRecord
 from ottla.model import Decision, TopicPartition
+from ottla.model.incoming_replicas import INCOMING, IncomingReplica, parse_incoming
 from ottla.settings.values import parse_list
 from ottla.wire.balancer import BrokerState, MoveState, ReplicaMove
 from ottla.wire.messages.config_record import ConfigRecord
 
-INCOMING: Final = "ottla.balancer.incoming.replicas"
-"""Its entries are TOPIC:PARTITION:SOURCE:REASON."""
 MOVES_PER_BROKER_MAX: Final = 5
 REORDERINGS_MAX: Final = 100
 """The changes of preferred leaders in one decision."""
@@ -181,11 +180,21 @@ class Moves:
             return "the balancer was turned off"
         if state is None:
             return f"broker {target} was unregistered"
-        if state in ("lost", "draining", "nearly full") or self._survey.down_ms(target, now_ms) > TARGET_DOWN_MS_MAX:
+        is_too_full = state == "nearly full" and not self._can_take(target, state, running.move.reason, 0)
+        if is_too_full or state in ("lost", "draining") or self._survey.down_ms(target, now_ms) > TARGET_DOWN_MS_MAX:
             return f"broker {target} is {state}"
         if now_ms - running.progressed_ms > STALLED_MS:
             return f"broker {target} has copied nothing for {STALLED_MS // 60_000} minutes"
         return None
+
+    def _can_take(self, target: int, state: BrokerState | None, reason: str, size: int) -> bool:
+        """Return True if a broker may get ``size`` more bytes. A lost replica may also go to a nearly full one."""
+        broker = self._survey.reported(target)
+        if broker is None:
+            return False
+        if reason == Reason.LOST:
+            return state in ("ok", "nearly full") and broker.room + broker.repair_margin >= size
+        return state == "ok" and broker.room >= size
 
     # --- starting -----------------------------------------------------------------------------------------------------
 
@@ -221,8 +230,7 @@ class Moves:
                     self.counts[planned.reason.value, "completed"] += 1
             elif len(self._running) < config.moves_max:
                 source, target = _next_replacement(planned, partition, image)
-                broker = self._survey.reported(target)
-                if states.get(target) != "ok" or broker is None or broker.room - arriving[target] < planned.size:
+                if not self._can_take(target, states.get(target), planned.reason, arriving[target] + planned.size):
                     del self.queue[key]
                     continue
                 counted = repairs if planned.reason in REPAIRS else engaged
@@ -262,7 +270,7 @@ class Moves:
         stored = _stored_lists(image)
         entries: dict[int, list[str]] = {target: [] for target in stored}
         for move in self.running:
-            entry = f"{move.topic}:{move.partition}:{move.source}:{Reason(move.reason).name}"
+            entry = str(IncomingReplica(_partition_of(move), move.source, Reason(move.reason).name))
             entries.setdefault(move.target, []).append(entry)
         for target, listed in entries.items():
             value = ",".join(sorted(listed)) or None
@@ -311,13 +319,9 @@ def _stored_lists(image: ClusterImage) -> dict[int, str]:
 def _listed_moves(image: ClusterImage) -> Iterator[ReplicaMove]:
     """Yield the moves in the brokers' settings. An entry that a user has spoilt is left out, and so removed."""
     for target, text in _stored_lists(image).items():
-        for entry in parse_list(text):
-            match entry.split(":"):
-                case [topic, index, source, name] if index.isdecimal() and source.isdecimal():
-                    reason = Reason.__members__.get(name, Reason.REQUESTED).value
-                    yield ReplicaMove(
-                        topic=topic, partition=int(index), source=int(source), target=target, reason=reason, size=0
-                    )
+        for (topic, index), source, name in parse_incoming(parse_list(text)):
+            reason = Reason.__members__.get(name, Reason.REQUESTED).value
+            yield ReplicaMove(topic=topic, partition=index, source=source, target=target, reason=reason, size=0)
 
 
 def _partition_of(move: ReplicaMove) -> TopicPartition:

@@ -70,6 +70,9 @@ class Planner:
                 yield
                 others = tuple(replica for replica in draft.replicas[number] if replica != broker_id)
                 target = draft.best_target(number, others, draft.assignable)
+                if target is None:
+                    tight = (other for other in draft.assignable if draft.fits_repair(number, other))
+                    target = draft.best_target(number, others, tight, is_requested=True)
                 if target is not None:
                     draft.replace(number, broker_id, target, Reason.LOST)
         for broker_id, broker in draft.brokers.items():

@@ -148,6 +148,19 @@ def test_a_lost_broker_without_a_replacement_is_reported() -> None:
     assert (sorted(simulation.stored()), simulation.balancer.status().problems) == ([1, 2, 4], [])
 
 
+@pytest.mark.parametrize(("free", "replaced"), [(12, 12), (8, 4), (2, 0)])
+def test_a_nearly_full_disk_replaces_lost_replicas_that_nothing_else_can_take(free: int, replaced: int) -> None:
+    """The disk has 100 GB, and its reserve is 1 GiB. A repair stops halfway from the warning level to that."""
+    simulation = Simulation(replicas=3, confluent_balancer_heal_broker_failure_threshold_ms="0")
+    simulation.sizes = [GB // 2] * 12
+    simulation.other_files[4] = (100 - free) * GB
+    simulation.kill(3)
+    simulation.cluster.join(4)
+    simulation.run(15 * MINUTE)
+    assert sum(4 in partition.replicas for partition in simulation.partitions) == replaced
+    assert [move.state for move in simulation.events if move.state != "copying"] == ["completed"] * replaced
+
+
 def test_a_filling_disk_is_relieved_and_not_filled_again() -> None:
     simulation = Simulation()
     simulation.other_files[1] = 83 * GB

@@ -10,6 +10,7 @@ from ottla.config.describe import ConfigLayers
 from ottla.config.key import ConfigError
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.image import CLUSTER_DEFAULT, ClusterImage, ConfigResource, ResourceType
+from ottla.model.incoming_replicas import INCOMING
 from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 log = get_logger(__name__)
 
 ENABLE: Final = "confluent.balancer.enable"
-INCOMING: Final = "ottla.balancer.incoming.replicas"
 
 
 class BalancerSwitch:

@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING
 from ottla.broker.replicas.partition import Partition
 from ottla.config.broker import ReplicationConfig
 from ottla.model import TopicPartition
+from ottla.model.incoming_replicas import parse_incoming
 from ottla.replication.throttle import Throttle, is_throttled
 from ottla.runtime.clock import Clock
 
@@ -41,8 +42,7 @@ class ReplicationThrottles:
         self._leader.bytes_per_second_max = config.leader_bytes_per_second_max
         self._follower.bytes_per_second_max = config.follower_bytes_per_second_max
         self._balancer.bytes_per_second_max = config.balancer_bytes_per_second_max
-        entries = (entry.split(":") for entry in config.balancer_replicas)
-        keys = (TopicPartition(parts[0], int(parts[1])) for parts in entries if len(parts) > 1 and parts[1].isdecimal())
+        keys = (replica.partition for replica in parse_incoming(config.balancer_replicas))
         self._incoming = {key: self._incoming.get(key) for key in keys}
 
     # -- as leader ---------------------------------------------------------------------------------------------------
