@@ -10,7 +10,7 @@ import pytest
 
 from harness.processes import wait_until
 from harness.several import OttlaCluster, read_all, wait_in_sync
-from ottla.client import Acl, AclFilter, ErrorCode, KafkaError
+from ottla.client import Acl, AclFilter, ErrorCode, KafkaError, NewTopic
 from ottla.client.sync import Admin, Producer
 
 SAFE = {"min.insync.replicas": "2"}
@@ -121,3 +121,24 @@ def test_a_restart_of_all_nodes_loses_nothing(three: OttlaCluster) -> None:
     assert three.stop() == {1: 0, 2: 0, 3: 0}
     three.start()
     assert numbers(three.bootstrap, "restarted", 100) == list(range(100))
+
+
+def test_a_broker_that_cannot_open_a_log_hands_over_its_leadership(three: OttlaCluster) -> None:
+    three.wait_for_brokers()
+    obstacle = three.nodes[1].data / "blocked-0"
+    obstacle.write_text("a file where the log's directory belongs")
+    with Admin(three.bootstrap) as admin, Producer(three.bootstrap) as producer:
+        admin.create_topics([NewTopic("blocked", assignment={0: (1, 2, 3)})])
+        wait_in_sync(admin, "blocked", 2)
+        wait_until(lambda: leader_of(admin, "blocked") != 1, seconds=SECONDS, what="another leader")
+        producer.send("blocked", value=b"stored")
+        three.nodes[1].kill()
+        obstacle.unlink()
+        three.nodes[1].start()
+        wait_in_sync(admin, "blocked")
+        wait_until(
+            lambda: not admin.describe_topics(["blocked"])[0].partitions[0].offline,
+            seconds=SECONDS,
+            what="the repaired replica to be online",
+        )
+    assert read_all(three.bootstrap, "blocked", 1) == [b"stored"]

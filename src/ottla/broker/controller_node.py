@@ -107,12 +107,12 @@ class ControllerNode:
         serve = partial(self._listeners.open_controllers, clock=self._clock)
         files = self._files = await open_metadata(self.config, incarnation, self._disk, self._rng, now_ms, serve=serve)
         files.store.on_directory_failed = self._directory_failed
-        disks = DiskWatch(files.store, self._clock)
-        disks.set_config(self.config)
-        disks.start(self._supervisor)
         driver = self._driver = make_raft_driver(
             self.config, files.identity, incarnation, (files.metadata_log, self._loader, self._clock, self._rng)
         )
+        disks = DiskWatch(files.store, self._clock, self._disks_changed)
+        disks.set_config(self.config)
+        disks.start(self._supervisor)
         driver.start(self._supervisor)
         self._controller = ClusterController(
             node_id=self.config.node_id,
@@ -163,6 +163,10 @@ class ControllerNode:
                 due = loop.time() + interval
                 for path, error in (await asyncio.to_thread(files.store.checkpoint_recovery_points)).items():
                     files.store.fail_directory(path, error)
+
+    def _disks_changed(self, full: frozenset[Uuid]) -> None:
+        assert self._driver is not None, "the disks are watched after the driver is made"
+        self._driver.is_disk_full = bool(full)
 
     def _directory_failed(self, directory: LogDirectory, error: OSError) -> None:
         self._supervisor.fail(LogDirectoryFailed(directory.path, f"failed, and the metadata log is in it: {error}"))

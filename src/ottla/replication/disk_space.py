@@ -10,6 +10,7 @@
 """
 
 from collections import deque
+from itertools import pairwise
 from typing import Final, NamedTuple
 
 from ottla.model.disk_reserve import MIB, DiskLevels, disk_levels
@@ -18,8 +19,10 @@ METADATA_BYTES: Final = MIB // 2
 """The last space is kept for the metadata log and the next start."""
 WRITERS_MAX: Final = 8
 """So many log directories or nodes can write to one file system at any speed, and stop above its floor."""
-GROWTH_WINDOWS_SECONDS: Final = (60, 600)
-"""The short one shows a new load soon. The long one also shows a load that comes in bursts."""
+MINUTE_SECONDS: Final = 60
+GROWTH_MINUTES: Final = 10
+QUIET_SHARE: Final = 10
+"""A minute with less than the mean growth divided by this is a pause of the load."""
 
 
 class DiskSpace:
@@ -43,6 +46,11 @@ class DiskSpace:
         self.is_full = usable_bytes < (levels.resume if self.is_full else levels.reserve)
         self.is_below_floor = usable_bytes < levels.floor
         self.is_exhausted = self.is_full and usable_bytes + file_bytes < METADATA_BYTES
+
+    @property
+    def is_nearly_full(self) -> bool:
+        """True below the warning level, and so also on a full disk."""
+        return self.usable_bytes < self.levels.warning
 
     @property
     def unmeasured_bytes_max(self) -> int:
@@ -83,18 +91,34 @@ class DiskGrowth:
         if self._samples and now_seconds - self._samples[-1].seconds < 1:
             return
         self._samples.append(_Sample(now_seconds, usable_bytes))
-        while now_seconds - self._samples[0].seconds > max(GROWTH_WINDOWS_SECONDS):
+        while now_seconds - self._samples[0].seconds > GROWTH_MINUTES * MINUTE_SECONDS:
             self._samples.popleft()
 
     def seconds_until(self, level: int) -> int | None:
-        """Return the time until only ``level`` bytes are usable at the fastest recent growth, or None without any."""
+        """Return the time until only ``level`` bytes are usable at the recent growth, or None without any.
+
+        The last minute shows a new load soon. All minutes count if they give a shorter time and the load goes on: it
+        may come in bursts.
+        """
         if len(self._samples) < 2:
             return None
         last = self._samples[-1]
+        starts = [
+            next(sample for sample in self._samples if last.seconds - sample.seconds <= minutes * MINUTE_SECONDS)
+            for minutes in range(GROWTH_MINUTES + 1)
+        ]
+        by_minute = [earlier.usable_bytes - later.usable_bytes for later, earlier in pairwise(starts)]
         bytes_per_second = 0.0
-        for window in GROWTH_WINDOWS_SECONDS:
-            first = next(sample for sample in self._samples if last.seconds - sample.seconds <= window)
+        for first in (starts[1], starts[-1]) if _goes_on(by_minute) else (starts[1],):
             if first is not last:
                 grown = first.usable_bytes - last.usable_bytes
                 bytes_per_second = max(bytes_per_second, grown / (last.seconds - first.seconds))
         return round(max(last.usable_bytes - level, 0) / bytes_per_second) if bytes_per_second else None
+
+
+def _goes_on(by_minute: list[int]) -> bool:
+    """Return False if a load has paused for more than twice as long as before. The latest minute comes first."""
+    quiet_bytes = sum(by_minute) / len(by_minute) / QUIET_SHARE
+    busy = [age for age, grown in enumerate(by_minute) if grown > quiet_bytes]
+    longest_pause = max((older - newer - 1 for newer, older in pairwise(busy)), default=0)
+    return bool(busy) and busy[0] <= 2 * longest_pause

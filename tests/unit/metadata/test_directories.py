@@ -92,3 +92,24 @@ def test_before_directories_were_invented_it_is_refused(make_cluster):
             cluster.controller.assign_replicas_to_dirs(broker_id=1, broker_epoch=cluster.epochs[1], assignments=[])
         )
     assert caught.value.code is ErrorCode.UNSUPPORTED_VERSION
+
+
+@pytest.mark.parametrize("racks", [{}, {1: "a", 2: "b", 3: "c"}])
+def test_new_partitions_avoid_full_brokers_while_there_are_others(make_cluster, racks):
+    def placed(name, replicas):
+        topic = NewTopic(name=name, partitions=6, replication_factor=replicas)
+        cluster.take(cluster.controller.create_topics(CreateTopics(topics=(topic,))))
+        created = cluster.image.topics[name].partitions
+        return {one for partition in created for one in partition.replicas}, {one.leader for one in created}
+
+    def fill(broker_id):
+        cluster.beat(broker_id, full_dirs=frozenset(cluster.image.brokers[broker_id].log_dirs))
+
+    cluster = make_cluster()
+    cluster.join(1, 2, 3, racks=racks)
+    fill(2)
+    assert placed("two", 2) == ({1, 3}, {1, 3})
+    assert placed("three", 3) == ({1, 2, 3}, {1, 3})
+    fill(1)
+    fill(3)
+    assert placed("all-full", 3) == ({1, 2, 3}, {1, 2, 3})

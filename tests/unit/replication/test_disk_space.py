@@ -1,5 +1,7 @@
 """The states of a disk that fills up, and the time that it has left."""
 
+from collections.abc import Callable
+
 from ottla.model.disk_reserve import disk_levels
 from ottla.replication.disk_space import DiskGrowth, DiskSpace
 
@@ -56,9 +58,26 @@ def test_the_time_left_follows_the_faster_of_two_windows() -> None:
     for second in range(1, 61):
         growth.record(10_000 - 50 * second, 999 + second)
     assert growth.seconds_until(2000) == 100
-    # The burst has ended a while ago, and counts as 5 bytes a second.
-    for second in range(1060, 1200):
-        growth.record(7000, second)
-    assert growth.seconds_until(2000) == 1000
-    growth.record(50_000, 1200)
+    growth.record(50_000, 1060)
     assert growth.seconds_until(2000) is None
+
+
+def test_the_time_left_lasts_between_bursts_but_not_after_the_load() -> None:
+    def seconds_left(load: Callable[[int], int], end: int) -> int | None:
+        growth = DiskGrowth()
+        usable = 10**9
+        for second in range(end):
+            usable -= load(second) + 1  # Other writers never stop.
+            growth.record(usable, second)
+        return growth.seconds_until(0)
+
+    def bursts(second: int) -> int:
+        return 10**7 if second % 200 == 0 and second <= 1000 else 0
+
+    def steady(second: int) -> int:
+        return 50_000 if second <= 1000 else 0
+
+    hours = 3600
+    assert all(4 * hours < (seconds_left(bursts, end) or 0) < 9 * hours for end in (870, 910, 995))
+    assert (seconds_left(bursts, 1450) or 0) > 1000 * hours
+    assert (seconds_left(steady, 1070) or 0) > 1000 * hours

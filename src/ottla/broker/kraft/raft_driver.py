@@ -130,6 +130,8 @@ class RaftDriver:
         self.controller: Controller | None = None
         self.balancer: ControllerBalancer | None = None
         """Set while the continuous balancer is on and this node is a controller, active or not."""
+        self.is_disk_full = False
+        """Set by a node that is only a controller."""
         self._log = metadata_log
         self._clock = clock
         self._rng = rng
@@ -466,7 +468,7 @@ class RaftDriver:
             self._waiting.append(_Waiting(controller.state.next_offset, future, decision.response))
         deadline = controller.next_deadline()
         if deadline is not None and now_ms >= deadline:
-            decision = controller.on_deadline(now_ms)
+            decision = controller.on_deadline(now_ms, is_disk_full=self.is_disk_full)
             if decision.records:
                 self._apply(controller, decision, proposals, now_ms)
         self._release()

@@ -111,11 +111,12 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             await self.checkpoint_log_starts()
 
     async def purge(self) -> None:
-        """Remove deleted files. While a disk is full, neither they nor retention wait for their time."""
-        is_full = any(directory.reserve.space.is_full for directory in self.store.all_online())
-        if is_full:
+        """Remove deleted files. They do not wait while a disk is nearly full, nor does retention while one is full."""
+        spaces = [directory.reserve.space for directory in self.store.all_online()]
+        if any(space.is_full for space in spaces):
             await self.retain()
-        await asyncio.to_thread(self.store.purge, FOREVER_MS if is_full else self.clock.now_ms())
+        is_urgent = any(space.is_nearly_full for space in spaces)
+        await asyncio.to_thread(self.store.purge, FOREVER_MS if is_urgent else self.clock.now_ms())
 
     async def flush(self) -> None:
         """Flush the logs for which ``flush.ms`` has passed or, after a jump of the clock, all logs that have this

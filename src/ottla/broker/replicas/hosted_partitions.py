@@ -21,7 +21,7 @@ from ottla.broker.replicas.partition import Partition, PartitionSettings
 from ottla.config.log import LogConfig
 from ottla.metadata.delta import ImageDelta
 from ottla.metadata.hosts import brokers_on_host_of
-from ottla.metadata.image import NO_LEADER, ClusterImage, PartitionImage, ResourceType, TopicImage
+from ottla.metadata.image import DIRECTORY_LOST, NO_LEADER, ClusterImage, PartitionImage, ResourceType, TopicImage
 from ottla.model import TopicPartition, Uuid
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.replication.leader import NO_BROKER_EPOCH
@@ -316,10 +316,8 @@ class Partitions:
 
     def _hold(self, key: TopicPartition, assignment: Assignment) -> None:
         topic_id, image, new = assignment
-        if key in self._offline:
-            return
         partition = self._partitions.get(key)
-        if partition is None:
+        if partition is None and key not in self._offline:
             try:
                 partition = self._open(key, topic_id, image.directory_of(self._node_id), new=new)
             except (KafkaError, OSError) as error:
@@ -328,18 +326,23 @@ class Partitions:
                 self._offline[key] = offline or KafkaError(ErrorCode.KAFKA_STORAGE_ERROR, f"{key}: {error}")
                 if lacks_space(error):
                     self._lacked_space[key] = new
-                return
-            self._partitions[key] = partition
-            self._to_check[partition] = None
+            else:
+                self._partitions[key] = partition
+                self._to_check[partition] = None
+        if partition is None:
+            # The controller then elects another replica. An only replica stays the leader, to tell clients the cause.
+            if len(image.replicas) > 1:
+                self._report_directory(key, assignment, DIRECTORY_LOST)
+            return
         partition.apply_image(image, self._clock.now_ms())
         if partition.awaits_remote_log and self.on_awaiting_remote_log is not None:
             self.on_awaiting_remote_log()
-        self._report_directory(partition, image)
+        self._report_directory(key, assignment, self._store.directory_id(partition.log))
 
-    def _report_directory(self, partition: Partition, image: PartitionImage) -> None:
-        held = self._store.directory_id(partition.log)
-        if self.image.versions.directories_supported and image.directory_of(self._node_id) != held:
-            self._report_to_controller(partition.topic_id, partition.topic_partition.partition, held)
+    def _report_directory(self, key: TopicPartition, assignment: Assignment, directory_id: Uuid) -> None:
+        topic_id, image, _ = assignment
+        if self.image.versions.directories_supported and image.directory_of(self._node_id) != directory_id:
+            self._report_to_controller(topic_id, key.partition, directory_id)
 
     def _open(self, key: TopicPartition, topic_id: Uuid, assigned: Uuid, *, new: bool) -> Partition:
         if key in self._deleted_logs:

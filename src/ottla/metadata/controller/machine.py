@@ -118,8 +118,11 @@ class Controller:
         return min((deadline for deadline in deadlines if deadline is not None), default=None)
 
     @_changes_partitions
-    def on_deadline(self, now_ms: int) -> MetadataDecision:
-        """Do one due task: fence a broker, elect leaders, grow internal topics, remove tokens, or write a NoOp."""
+    def on_deadline(self, now_ms: int, *, is_disk_full: bool = False) -> MetadataDecision:
+        """Do one due task: fence a broker, elect leaders, grow internal topics, remove tokens, or write a NoOp.
+
+        ``is_disk_full`` is for a node without a broker, whose heartbeats would say so.
+        """
         state, settings = self.state, self.state.settings
         expiry = state.sessions.next_expiry()
         if expiry is not None and now_ms >= expiry:
@@ -144,7 +147,7 @@ class Controller:
         if idle_ms > 0 and now_ms >= state.last_append_ms + idle_ms:
             state.last_append_ms = now_ms
             # These records would use up the last space of a full disk, on which an idle node can otherwise stay.
-            if not state.sessions.has_full_dirs():
+            if not is_disk_full and not state.sessions.has_full_dirs():
                 return Decision(records=(MetadataRecord(NoOpRecord(), 0),))
         return Decision()
 

@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.config.log import LogConfig
 from ottla.metadata.controller.placement import place_replicas
@@ -13,7 +14,7 @@ from ottla.metadata.controller.state import (
     MetadataDecision,
     Problem,
 )
-from ottla.metadata.image import PartitionImage, TopicImage
+from ottla.metadata.image import BrokerRegistration, PartitionImage, TopicImage
 from ottla.metadata.record import MetadataRecord
 from ottla.metadata.snapshot import partition_record
 from ottla.model import Decision
@@ -49,7 +50,7 @@ def decide_create_partitions(
 
 def place_partitions(state: ControllerState, *, partitions: int, replication_factor: int) -> list[PartitionImage]:
     """Return new partitions on brokers that ``place_replicas`` chooses. Raises InvalidReplicationFactor."""
-    brokers = state.image.assignable_brokers()
+    brokers = _candidates(state, replication_factor)
     placed = place_replicas(brokers, partitions=partitions, replication_factor=replication_factor, rng=state.rng)
     created: list[PartitionImage] = []
     for replicas in placed:
@@ -60,6 +61,19 @@ def place_partitions(state: ControllerState, *, partitions: int, replication_fac
             )
         created.append(partition)
     return created
+
+
+def _candidates(state: ControllerState, replication_factor: int) -> list[BrokerRegistration]:
+    """Return the brokers for new replicas. Full ones are left out, or else used like fenced ones: last, and not to
+    lead. If all are full, a topic can still be created, because the services need theirs to stop a job."""
+    brokers = state.image.assignable_brokers()
+    with_room = [broker for broker in brokers if not state.is_full(broker)]
+    running = sum(not broker.fenced for broker in with_room)
+    if not running:
+        return brokers
+    if running >= replication_factor:
+        return with_room
+    return [replace(broker, fenced=True) if state.is_full(broker) else broker for broker in brokers]
 
 
 def new_partition(state: ControllerState, replicas: Sequence[int]) -> PartitionImage | None:

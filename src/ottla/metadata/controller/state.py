@@ -148,8 +148,12 @@ class ControllerState:
         directory = partition.directory_of(replica)
         if directory in broker.log_dirs:
             return directory not in session.full_dirs
-        # The broker puts a new replica into a directory with room, if it has one.
-        return not session.full_dirs.issuperset(broker.log_dirs)
+        return not self.is_full(broker)
+
+    def is_full(self, broker: BrokerRegistration) -> bool:
+        """Return True if the broker has no directory with room. Otherwise it puts a new replica into such a one."""
+        session = self.sessions.session(broker.broker_id)
+        return session is not None and bool(session.full_dirs) and session.full_dirs.issuperset(broker.log_dirs)
 
     def default_dir(self, broker_id: int) -> Uuid:
         """Return the log directory for a new replica on the broker."""

@@ -21,6 +21,8 @@ FILE_BYTES_MIN: Final = MIB
 FILE_BYTES_MAX: Final = 64 * MIB
 FILE_GROWTH_SECONDS: Final = 60
 """The file grows by its minimum in this time, so that the short-lived nodes of tests take little space."""
+SETTLING_SECONDS: Final = 60
+"""The file does not shrink for this long after a start: the dynamic setting of the reserve may not be known yet."""
 RELEASE_STEP_BYTES: Final = 32 * 1024
 
 
@@ -40,6 +42,7 @@ class Reserve:
         self._file_bytes = 0
         self._resizing = Lock()
         self._next_growth_seconds = 0.0
+        self._settled_seconds: float | None = None
         self._is_stopping = False
 
     def open(self) -> None:
@@ -80,13 +83,21 @@ class Reserve:
             self.on_changed()
 
     def check(self, now_seconds: float) -> None:
-        """Measure the disk and its growth, and extend the file if that is due. Call this regularly."""
+        """Measure the disk and its growth, and resize the file if that is due. Call this regularly."""
         self.measure()
         space = self.space
         self._growth.record(space.usable_bytes, now_seconds)
         wanted = min(max(space.levels.reserve // 4, FILE_BYTES_MIN), FILE_BYTES_MAX) if space.levels.reserve else 0
-        if self._file_bytes >= wanted:
-            return
+        if self._settled_seconds is None:
+            self._settled_seconds = now_seconds + SETTLING_SECONDS
+        if self._file_bytes < wanted:
+            self._grow(wanted, now_seconds)
+        elif self._file_bytes > wanted and space.total_bytes and now_seconds >= self._settled_seconds:
+            with self._resizing, suppress(OSError):
+                self._resize(min(self._file_bytes, wanted))
+
+    def _grow(self, wanted: int, now_seconds: float) -> None:
+        space = self.space
         if self._file_bytes < FILE_BYTES_MIN:
             may_grow = space.usable_bytes >= 2 * FILE_BYTES_MIN
         else:

@@ -10,12 +10,16 @@ from pathlib import Path
 import pytest
 
 from harness.nodes import TOPIC, Client, config_of, create, in_loop
+from harness.processes import free_port
 from harness.small_disks import FOREIGN_FILE, SmallDisk, limited_calls
+from ottla.broker.controller_node import ControllerNode
 from ottla.broker.node import Node
 from ottla.client import KafkaTimeoutError, Producer
-from ottla.metadata.controller.topics import CreateTopics, NewTopic
+from ottla.config.broker import BrokerConfig
+from ottla.metadata.controller.topics import CreateTopics, NewTopic, TopicRef
 from ottla.records.builder import BatchBuilder
 from ottla.storage.compaction.cleaner_process import SparingDisk
+from ottla.storage.directories.reserve import Reserve
 from ottla.storage.disk import Disk
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode
@@ -173,6 +177,71 @@ def test_partitions_and_copies_avoid_a_full_directory(tmp_path: Path) -> None:
         await asyncio.sleep(0.05)
         assert node._store.future_logs.logs[key].size == 0
         await node.stop()
+
+    in_loop(scenario)
+
+
+def test_the_reserve_file_shrinks_with_the_reserve(disk: SmallDisk) -> None:
+    reserve_file = disk.root / ".ottla_reserve"
+    reserve_file.write_bytes(bytes(3 * MIB))
+    files = Disk()
+    reserve = Reserve(files, str(disk.root))
+    reserve.open()
+    reserve.check(0)
+    assert reserve_file.stat().st_size == 3 * MIB, "a starting node does not know the dynamic setting yet"
+    reserve.check(60)
+    assert reserve_file.stat().st_size == MIB
+    files.reserve_bytes = 0
+    reserve.check(61)
+    assert reserve_file.stat().st_size == 0
+
+
+def test_a_nearly_full_disk_frees_a_deleted_topic_at_once(disk: SmallDisk, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("ottla.broker.logs.housekeeping.PURGE_INTERVAL_MS", 10)
+
+    async def scenario() -> None:
+        async with running(disk, log_segment_delete_delay_ms="3600000") as (node, client):
+            await create(node, 1)
+            while disk.free_bytes() > 3 * MIB:
+                assert await send(client, TOPIC, bytes(200_000)) is ErrorCode.NONE
+            await node._driver.submit(lambda controller, _: controller.delete_topics([TopicRef(name=TOPIC)]))
+            await until(lambda: disk.free_bytes() > 4 * MIB)
+
+    in_loop(scenario)
+
+
+def test_an_idle_controller_writes_nothing_to_its_full_disk(disk: SmallDisk) -> None:
+    address = f"127.0.0.1:{free_port()}"
+    properties = {
+        "node.id": "1",
+        "process.roles": "controller",
+        "listeners": f"CONTROLLER://{address}",
+        "controller.quorum.voters": f"1@{address}",
+        "log.dirs": str(disk.root / "data"),
+        "metadata.max.idle.interval.ms": "1",
+    }
+
+    async def scenario() -> None:
+        node = ControllerNode(BrokerConfig.parse(properties))
+        await node.start()
+        try:
+            state = node._driver.controller.state
+
+            async def records_in_idle_intervals() -> int:
+                before = state.next_offset
+                for _ in range(3):
+                    due_ms = state.last_append_ms
+                    await until(lambda due_ms=due_ms: state.last_append_ms > due_ms)
+                return state.next_offset - before
+
+            disk.fill()
+            while await records_in_idle_intervals():
+                pass
+            (disk.root / FOREIGN_FILE).unlink()
+            while not await records_in_idle_intervals():
+                pass
+        finally:
+            await node.stop()
 
     in_loop(scenario)
 
