@@ -1,10 +1,11 @@
-"""Writes the table by which the compiled codec reads and writes the messages of Produce and Fetch."""
+"""Writes the table by which the compiled codec reads and writes the messages of Produce, Fetch and FetchByKey."""
 
 from messages.emit import HEADER
 from messages.schema import Field, Message, Versions
 
-MESSAGES = ("ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse")
-"""Nearly all requests of a broker are of these two APIs. For the others, the table would only cost import time."""
+MESSAGES = ("ProduceRequest", "ProduceResponse", "FetchRequest", "FetchResponse", "FetchByKeyResponse")
+"""Nearly all requests of a broker are Produce and Fetch, and FetchByKey has a struct for each record and header. For
+the others, the table would only cost import time."""
 
 
 def module(messages: list[Message]) -> str:

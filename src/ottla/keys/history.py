@@ -9,7 +9,8 @@ from msgspec import Struct
 
 from ottla.keys.keyed_log import Hit, KeyedLog, Outcome, ReadBudget
 from ottla.records.batch import BatchHeader
-from ottla.records.builder import record_size_max
+from ottla.records.builder import RECORD_OVERHEAD_MAX
+from ottla.records.reader import Record
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -82,7 +83,7 @@ class PageReader:
             return False
         if not is_visible:
             return True
-        size = record_size_max(None, hit.record.value, hit.record.headers)
+        size = _size_of(hit.record)
         if size > self._bytes_left and self._has_records:
             self._is_full = True
             return False
@@ -91,3 +92,11 @@ class PageReader:
         page.hits.append(hit)
         page.size += size
         return True
+
+
+def _size_of(record: Record) -> int:
+    """Return about the bytes of a record in a response. Encoding its headers for that would slow down every load."""
+    size = RECORD_OVERHEAD_MAX + len(record.value or b"")
+    for name, value in record.headers:
+        size += len(name) + len(value or b"") + 3  # Two lengths, and the count of tagged fields.
+    return size

@@ -1,6 +1,6 @@
 # cython: language_level=3, auto_pickle=False
-"""Reads and writes the messages of Produce and Fetch by their table in ``layouts``, several times as fast as their
-generated functions. It exists if there was a compiler when Ottla was installed.
+"""Reads and writes the messages of Produce, Fetch and FetchByKey by their table in ``layouts``, several times as fast
+as their generated functions. It exists if there was a compiler when Ottla was installed.
 
 It decides nothing. For a malformed message, a value that does not fit its field, or a tagged field, it returns None,
 and the generated functions give the result or the error. A property test compares both.
@@ -41,10 +41,10 @@ cdef enum:
     NO_LENGTH = -2
 
 cdef enum Kind:
-    INTEGER, UUID, STRING, RECORDS, ARRAY, STRUCT
+    INTEGER, BOOLEAN, UUID, STRING, BYTES, RECORDS, ARRAY, STRUCT
 
 cdef dict INTEGER_BYTES = {"int8": 1, "int16": 2, "int32": 4, "int64": 8}
-cdef dict KINDS = {"uuid": UUID, "string": STRING, "records": RECORDS}
+cdef dict KINDS = {"bool": BOOLEAN, "uuid": UUID, "string": STRING, "bytes": BYTES, "records": RECORDS}
 cdef object DECLINED = object()
 cdef object new_bytes = bytes.__new__
 cdef object last_uuid = Uuid.ZERO
@@ -213,6 +213,8 @@ cdef object read_value(Layout layout, Input* source, view):
         return read_integer(source, layout.size) if layout.size <= source.end - source.position else DECLINED
     if layout.kind == STRUCT:
         return read_struct(layout, source, view)
+    if layout.kind == BOOLEAN:
+        return (read_integer(source, 1) != 0) if source.position < source.end else DECLINED
     length = 16 if layout.kind == UUID else read_length(layout, source)
     if length == NULL_LENGTH and layout.nullable:
         return None
@@ -225,6 +227,8 @@ cdef object read_value(Layout layout, Input* source, view):
     source.position += length
     if layout.kind == RECORDS:
         return view[start : source.position]
+    if layout.kind == BYTES:
+        return PyBytes_FromStringAndSize(<const char*>source.data + start, length)
     if layout.kind == UUID:
         return uuid_at(<const char*>source.data + start)
     if length > STRING_BYTES_MAX:
@@ -379,10 +383,14 @@ cdef bint write_value(Layout layout, value, Output output) except -1:
         return write_integer(value, layout.size, output)
     if layout.kind == STRUCT:
         return type(value) is layout.cls and write_struct(layout, value, output)
+    if layout.kind == BOOLEAN:
+        return (value is True or value is False) and output.add_integer(value is True, 1) == 0
     if value is None:
         return layout.nullable and write_length(layout, NULL_LENGTH, output)
     if layout.kind == RECORDS:
         return write_length(layout, len(value), output) and write_records(value, output)
+    if layout.kind == BYTES:
+        return type(value) is bytes and write_length(layout, len(value), output) and output.add_buffer(value) == 0
     if layout.kind == UUID:
         return isinstance(value, bytes) and len(value) == 16 and output.add_buffer(value) == 0
     if layout.kind == STRING:

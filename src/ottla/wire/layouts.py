@@ -144,4 +144,36 @@ LAYOUTS: dict[str, dict[str, tuple[tuple[str, str, range, range, range], ...]]] 
             ("rack", "string", range(10, 14), range(10, 14), range(0)),
         ),
     },
+    "FetchByKeyResponse": {
+        "FetchByKeyResponse": (
+            ("throttle_time_ms", "int32", range(0, 1), range(0), range(0)),
+            ("partitions", "[]KeyPartitionData", range(0, 1), range(0), range(0)),
+        ),
+        "KeyRecordHeader": (
+            ("key", "bytes", range(0, 1), range(0), range(0)),
+            ("value", "bytes", range(0, 1), range(0, 1), range(0)),
+        ),
+        "KeyRecord": (
+            ("offset", "int64", range(0, 1), range(0), range(0)),
+            ("leader_epoch", "int32", range(0, 1), range(0), range(0)),
+            ("timestamp", "int64", range(0, 1), range(0), range(0)),
+            ("timestamp_type", "int8", range(0, 1), range(0), range(0)),
+            ("value", "bytes", range(0, 1), range(0, 1), range(0)),
+            ("headers", "[]KeyRecordHeader", range(0, 1), range(0), range(0)),
+        ),
+        "KeyPartitionData": (
+            ("partition_index", "int32", range(0, 1), range(0), range(0)),
+            ("error_code", "int16", range(0, 1), range(0), range(0)),
+            ("error_message", "string", range(0, 1), range(0, 1), range(0)),
+            ("topic_id", "uuid", range(0, 1), range(0), range(0)),
+            ("partition_count", "int32", range(0, 1), range(0), range(0)),
+            ("log_start_offset", "int64", range(0, 1), range(0), range(0)),
+            ("high_watermark", "int64", range(0, 1), range(0), range(0)),
+            ("compacts", "bool", range(0, 1), range(0), range(0)),
+            ("expires", "bool", range(0, 1), range(0), range(0)),
+            ("next_offset", "int64", range(0, 1), range(0), range(0)),
+            ("pending_offset", "int64", range(0, 1), range(0), range(0)),
+            ("records", "[]KeyRecord", range(0, 1), range(0), range(0)),
+        ),
+    },
 }

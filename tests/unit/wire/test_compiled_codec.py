@@ -72,7 +72,12 @@ def messages(request: pytest.FixtureRequest, sample: Callable[..., Any], load: C
     """Samples of one message, each with its version."""
     cls, rng = load(request.param), Random(seeds.seed())
     versions = range(cls.LOWEST_VERSION, cls.HIGHEST_VERSION + 1)
-    return [(sample(request.param, version, rng), version) for version in versions for _ in range(12)]
+    samples = [(sample(request.param, version, rng), version) for version in versions for _ in range(12)]
+    # A deeply nested sample nearly always has a tagged field somewhere, and would not be compiled.
+    for message, _ in samples[:7]:
+        for struct in structs_in(message):
+            struct.unknown_tagged_fields = ()
+    return samples
 
 
 def test_valid_messages_are_the_same_and_most_are_compiled(messages: list[Any]) -> None:

@@ -8,7 +8,7 @@ Keys of one partition share a batch, which is atomic. Several partitions need a 
 
 import asyncio
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from time import time_ns
 from typing import Final
 from uuid import uuid4
@@ -37,6 +37,8 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 TRANSACTION_TIMEOUT_MS: Final = 3000
 """A killed writer blocks its keys for this time, and until the coordinator's next check."""
+RETRY_TIMEOUT_MS: Final = 30_000
+"""For further attempts, since the first may have needed more time."""
 TRANSACTIONS_MAX: Final = 8
 """The concurrent transactions of a store. Each has a producer of its own."""
 ABORT_SECONDS: Final = 5
@@ -58,19 +60,17 @@ class Appender:
         self._new_producer = new_producer
         self._idle: list[Producer] = []
         self._slots = asyncio.Semaphore(TRANSACTIONS_MAX)
+        self._is_closed = False
 
-    async def close(self) -> None:
-        """Wait for the running transactions, and close their producers."""
-        held = 0
-        try:
-            while held < TRANSACTIONS_MAX:
-                await self._slots.acquire()
-                held += 1
-        finally:
-            while self._idle:
-                await self._idle.pop().close()
-            for _ in range(held):
-                self._slots.release()
+    async def close(self, *, flush: bool) -> None:
+        """Close the producers; with ``flush``, after the transactions that are running or waiting."""
+        self._is_closed = True
+        while self._idle:
+            await self._idle.pop().close()
+        if flush:
+            async with AsyncExitStack() as held:
+                for _ in range(TRANSACTIONS_MAX):
+                    await held.enter_async_context(self._slots)
 
     async def check(self, part: KeyAppend) -> Version:
         """Return the key's version if it is the expected one. Raises ``ConflictError``."""
@@ -195,12 +195,13 @@ class Appender:
         ordered = [batches[partition] for partition in sorted(batches)]
         tries = Retries(self._topic.cluster, self._topic.seconds, initial=0.05)
         is_in_doubt = False
+        timeout_ms = TRANSACTION_TIMEOUT_MS
         async with self._slots:
             while True:
                 try:
-                    stored = await self._attempt(ordered, timestamp_ms)
+                    stored = await self._attempt(ordered, timestamp_ms, timeout_ms)
                     break
-                except KafkaError as error:
+                except (ConnectionError, KafkaError, RuntimeError) as error:
                     failure: BaseException = error
                     if isinstance(error, OutcomeUnknownError):
                         is_in_doubt = True
@@ -209,6 +210,7 @@ class Appender:
                         if is_in_doubt:
                             raise _unknown_commit(failure) from failure
                         raise
+                timeout_ms = RETRY_TIMEOUT_MS
                 await tries.pause()
         # Until its marker arrives, a key would refuse the next append.
         with suppress(KafkaError, RuntimeError):
@@ -216,8 +218,11 @@ class Appender:
                 await self._topic.latest(batch[0].key)
         return stored
 
-    async def _attempt(self, batches: Sequence[Sequence[SerializedRecord]], timestamp_ms: int) -> list[ConsumerRecord]:
-        producer = self._idle.pop() if self._idle else await self._start_producer()
+    async def _attempt(
+        self, batches: Sequence[Sequence[SerializedRecord]], timestamp_ms: int, timeout_ms: int
+    ) -> list[ConsumerRecord]:
+        is_pooled = timeout_ms == TRANSACTION_TIMEOUT_MS
+        producer = self._idle.pop() if is_pooled and self._idle else await self._start_producer(timeout_ms)
         stored = []
         is_reusable = False
         try:
@@ -235,7 +240,7 @@ class Appender:
                 is_reusable = True
             raise
         finally:
-            if is_reusable:
+            if is_reusable and is_pooled and not self._is_closed:
                 self._idle.append(producer)
             else:
                 # Closing aborts. If that fails, the transaction times out.
@@ -244,11 +249,11 @@ class Appender:
                         await producer.close(flush=False)
         return stored
 
-    async def _start_producer(self) -> Producer:
+    async def _start_producer(self, timeout_ms: int) -> Producer:
         _ = self._topic.cluster  # Raises if the store was closed while this waited.
         producer = self._new_producer(
             transactional_id=self._topic.transactional_id_prefix + uuid4().hex,
-            transaction_timeout_ms=TRANSACTION_TIMEOUT_MS,
+            transaction_timeout_ms=timeout_ms,
         )
         await producer.start()
         return producer
@@ -261,7 +266,9 @@ def _conditional(part: KeyAppend) -> list[SerializedRecord]:
 
 def _may_pass(error: BaseException) -> bool:
     """Return True if another transaction may succeed."""
-    return not isinstance(error, KafkaError) or error.retriable or error.code in _ENDED_BY_COORDINATOR
+    if isinstance(error, KafkaError):
+        return error.retriable or error.code in _ENDED_BY_COORDINATOR
+    return isinstance(error, ConnectionError)
 
 
 def _unknown_commit(cause: BaseException) -> OutcomeUnknownError:

@@ -13,7 +13,8 @@ from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
 from functools import cached_property, partial, singledispatchmethod
-from types import CodeType, FunctionType, MethodType, ModuleType
+from pathlib import PurePath
+from types import CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Final, ForwardRef, get_args, get_origin, get_type_hints
 
 from msgspec import Struct
@@ -39,16 +40,29 @@ def code_digest(root: Any) -> bytes:
     stack = [root]
     while stack and len(texts) < PARTS_MAX:
         value = stack.pop()
-        if isinstance(value, type | FunctionType | list | dict) or hasattr(value, "__dict__"):
+        if _may_refer_to_itself(type(value)):
             if id(value) in numbers:
                 texts.append(b"@%d" % numbers[id(value)])
                 continue
             numbers[id(value)] = len(numbers)
             alive.append(value)
-        text, parts = _describe(value)
+        try:
+            text, parts = _describe(value)
+        except Exception:  # a proxy, such as a web framework's request, raises at any attribute
+            text = type(value).__name__
+            parts = []
         texts.append(f"{text}/{len(parts)}".encode(errors="backslashreplace"))
         stack += reversed(parts)
     return digest_of(texts).encode()
+
+
+def _may_refer_to_itself(kind: type) -> bool:
+    """Return False for immutable values of libraries, of which equal ones are one object only by chance."""
+    return (
+        issubclass(kind, type | FunctionType | list | dict)
+        or not _is_library(kind.__module__)
+        or kind is SimpleNamespace
+    )
 
 
 def _describe(value: Any) -> tuple[str, list[Any]]:
@@ -83,7 +97,9 @@ def _describe_object(value: Any) -> tuple[str, list[Any]]:
         return "object", [kind, *(getattr(value, name, None) for name in value.__struct_fields__)]
     if dataclasses.is_dataclass(value):
         return "object", [kind, *(getattr(value, field.name, None) for field in dataclasses.fields(value))]
-    if _is_library(kind.__module__):
+    if isinstance(value, PurePath):
+        return str(value), []
+    if _is_library(kind.__module__) and kind is not SimpleNamespace:
         # As for a logger or a registry's client, whose attributes differ between processes.
         return kind.__name__, []
     slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ()) if name[:2] != "__"]

@@ -233,7 +233,7 @@ class EventStore(Generic[EventT]):
     async def _close(self, *, flush: bool) -> None:
         try:
             if self._parts is not None:
-                await self._parts.appender.close()
+                await self._parts.appender.close(flush=flush)
         finally:
             await self._producer.close(flush=flush)
 

@@ -66,7 +66,7 @@ class KeyedTopic:
         """Return the pages of some partitions. They include every append of which any key has been visible."""
         query = KeyQuery(topic=self.metadata, key=key, starts=starts, latest_only=latest_only)
         pages = await self._pages(query)
-        if len(self.metadata.partitions) > 1 and any(page.pending_offset is not None for page in pages):
+        if len(self.metadata.partitions) > 1 and any(map(_ends_at_transaction, pages)):
             await self._wait_for_commits()
             return await self._pages(query)
         return pages
@@ -173,3 +173,8 @@ class KeyedTopic:
                     f"{page.partition} at offset {page.records[0].offset}. Either partitions were added, or a "
                     "producer does not partition as Java's client does (librdkafka: partitioner=murmur2_random)",
                 )
+
+
+def _ends_at_transaction(page: KeyPage) -> bool:
+    """Return True if a pending record is replicated, as all of a committed transaction are."""
+    return page.pending_offset is not None and page.pending_offset < page.high_watermark

@@ -199,6 +199,7 @@ async def test_a_load_waits_for_the_marker_of_an_append_that_is_committed() -> N
         if committing:
             found.records = []
             found.pending_offset = 0
+            found.high_watermark = 1
         response.partitions.append(KeyPartitionData(partition_index=1, topic_id=TOPIC_ID))
         return response
 

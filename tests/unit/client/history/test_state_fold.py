@@ -16,7 +16,7 @@ from ottla.client import ConfigError, EventStore
 from ottla.client._history.state_fold import StateFold
 
 PROGRAM = """
-import enum, functools, logging
+import enum, functools, logging, types
 from dataclasses import dataclass, field
 from decimal import Decimal
 from msgspec import Struct
@@ -25,6 +25,12 @@ from ottla.client._history.state_fold import StateFold
 
 logger = logging.getLogger("bank")
 RATES = {"eur": Decimal("1.1"), "tags": {"a", "b", "c", "d"}}
+
+class Request:
+    def __getattribute__(self, name):
+        raise RuntimeError("outside of a request")
+
+settings = types.SimpleNamespace(floor=11, request=Request())
 
 class Tier(enum.Enum):
     GOLD = "gold"
@@ -62,7 +68,7 @@ def _(event):
 
 def make(factor):
     def fold(state, event):
-        logger.debug("folding")
+        logger.debug("folding %s", settings.floor)
         state.balance += factor * rounded(sum(RATES[name] for name in ["eur"])) - state.fee + bonus(event)
         return state
     return fold
@@ -98,6 +104,7 @@ CHANGES = [
     ("digits=2", "digits=4"),
     ("round(amount", "pow(amount"),
     ("return 9", "return 4"),
+    ("floor=11", "floor=4"),
     ("make(3)", "make(4)"),
 ]
 
