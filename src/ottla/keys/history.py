@@ -25,7 +25,10 @@ class Page(Struct, kw_only=True):
 
 def is_pending(log: KeyedLog, batch: BatchHeader, high_watermark: int) -> bool:
     """Return True if a batch is neither visible nor aborted."""
-    outcome = log.outcome(batch)
+    return _is_pending(log.outcome(batch), batch, high_watermark)
+
+
+def _is_pending(outcome: Outcome, batch: BatchHeader, high_watermark: int) -> bool:
     return outcome is Outcome.OPEN or (outcome is Outcome.COMMITTED and batch.last_offset >= high_watermark)
 
 
@@ -48,11 +51,12 @@ class PageReader:
             return Page(next_offset=start)
         page = Page()
         for hit in log.oldest_first(self._key, min(start, log.end_offset)):
-            if is_pending(log, hit.batch, high_watermark):
+            outcome = log.outcome(hit.batch)
+            if _is_pending(outcome, hit.batch, high_watermark):
                 self._budget.charge(hit)
                 page.pending = hit
                 break
-            if not self._take(page, hit, is_visible=log.outcome(hit.batch) is Outcome.COMMITTED):
+            if not self._take(page, hit, is_visible=outcome is Outcome.COMMITTED):
                 page.next_offset = hit.record.offset
                 break
         self._budget.charge_lookup(self._key)

@@ -15,6 +15,7 @@ from ottla.storage.segments.segment import Segment
 from ottla.wire.errors import KafkaError
 
 CACHE_BYTES_MAX: Final = 16 << 20
+ONE_READ_BYTES_MAX: Final = 4096
 
 
 class KeyedRecord(NamedTuple):
@@ -48,13 +49,18 @@ class HitReader:
         if segment is not self._segment:
             self._file = open_segment(disk, segment)
             self._segment = segment
-        header_bytes = disk.read(self._file.fd, BATCH_OVERHEAD, position)
+        end = BATCH_OVERHEAD + start + size
+        # Most appends to a key are small batches, whose header and record take one read.
+        first_bytes = disk.read(self._file.fd, end if end <= ONE_READ_BYTES_MAX else BATCH_OVERHEAD, position)
+        header_bytes = first_bytes[:BATCH_OVERHEAD]
         bytes_read = size
         try:
             header = read_header(header_bytes)
             if header.attributes & CODEC_MASK:
                 bytes_read += self._decompress(segment, position, header, start + size)
                 data = bytes(self._bodies[header][start : start + size])
+            elif end <= ONE_READ_BYTES_MAX:
+                data = first_bytes[BATCH_OVERHEAD + start :]
             else:
                 data = disk.read(self._file.fd, size, position + BATCH_OVERHEAD + start)
         except KafkaError as error:
