@@ -14,6 +14,8 @@ LOSSES: Final = "_ottla_losses"
 """An ordinary topic, in which health checks keep the losses that users have acknowledged."""
 APPLICATION_STATUS_SUFFIX: Final = "-ottla-status"
 """After the name of a streams application, the topic in which its instances report to health checks."""
+SNAPSHOTS_SUFFIX: Final = "-ottla-snapshots"
+"""After the name of an event store's topic, the topic with the snapshots of its keys."""
 
 INTERNAL_TOPICS: Final = frozenset((CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE))
 _SERVICE_TOPICS: Final = ("_schemas", "connect-configs", "connect-offsets", "connect-status")
@@ -32,7 +34,8 @@ def is_status_topic(name: str) -> bool:
 
 def is_selected_by(pattern: re.Pattern[str] | str, name: str) -> bool:
     """Return True if a job that subscribes to a pattern reads this topic."""
-    return not is_status_topic(name) and re.fullmatch(pattern, name) is not None
+    is_unannounced = is_status_topic(name) or name.endswith(SNAPSHOTS_SUFFIX)
+    return not is_unannounced and re.fullmatch(pattern, name) is not None
 
 
 def is_sql_command_topic(name: str) -> bool:

@@ -9,6 +9,7 @@ import pytest
 from ottla.client import ConsumerRecord, DeserializationError, Version
 from ottla.client._history.loader import Loader
 from ottla.client.sync import Admin, EventStore, Producer
+from ottla.model.internal_topics import is_selected_by
 from ottla.testing import KafkaBroker
 
 
@@ -66,6 +67,10 @@ def test_only_the_same_fold_continues_a_snapshot(bootstrap: str, topic: str) -> 
     assert loaded(bootstrap, topic, snapshot_every=9, state=Counted) == (Counted(6), 3)
     assert loaded(bootstrap, topic, fold_version="2") == (Total(6), 3)
     assert loaded(bootstrap, topic, fold_version="2") == (Total(6), 0)
+
+
+def test_the_pattern_of_a_job_selects_the_events_alone(topic: str, snapshot: ConsumerRecord) -> None:
+    assert [name for name in (topic, snapshot.topic) if is_selected_by(f"{topic}.*", name)] == [topic]
 
 
 def test_a_damaged_or_foreign_snapshot_is_rebuilt(bootstrap: str, topic: str, snapshot: ConsumerRecord) -> None:

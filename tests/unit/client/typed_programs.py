@@ -6,11 +6,13 @@ from msgspec import Struct
 
 from ottla.client import (
     Admin,
+    Append,
     ConfigResource,
     Consumer,
     ConsumerRecord,
     EventStore,
     KafkaError,
+    NewEvent,
     NewTopic,
     Plain,
     Producer,
@@ -106,5 +108,10 @@ async def event_stores() -> None:
     async with EventStore[Order | Cancelled]("localhost:9092", "orders", Order | Cancelled) as store:
         assert_type((await store.load("k")).events, list[Order | Cancelled])
         await store.append("k", ["text"], expected=-1)  # type: ignore[list-item]
+        version = await store.append(
+            "k", [NewEvent(event, "id") for event in (await store.load("k")).events], expected=-1
+        )
+        [moved] = await store.append_many([Append("k", (await store.load("k")).events, expected=version.text)])
+        assert_type((await store.load("k", after=moved)).recorded[0].event, Order | Cancelled)
     with SyncEventStore("localhost:9092", "orders", Order) as blocking:
         assert_type(blocking.load("k").events, list[Order])

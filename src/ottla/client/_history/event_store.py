@@ -5,7 +5,6 @@ docs/design/storage.md#in-the-client.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from functools import partial
 from types import TracebackType, UnionType
 from typing import TYPE_CHECKING, Any, Generic, Self
 
@@ -92,8 +91,7 @@ class EventStore(Generic[EventT]):
             if allow_incomplete:
                 raise ConfigError("fold= cannot be combined with allow_incomplete: a state is the fold of all events")
             self._fold = StateFold(state, fold, inputs=(fold_version, events, deserializer, on_malformed))
-        self._new_producer = partial(
-            Producer,
+        self._new_producer: Callable[..., Producer] = lambda **options: Producer(
             bootstrap_servers,
             create_topics=False,
             linger_ms=0,
@@ -109,6 +107,7 @@ class EventStore(Generic[EventT]):
             tls=tls,
             sasl=sasl,
             client_id=client_id,
+            **options,
         )
         self._producer = self._new_producer()
         self._name = topic

@@ -23,6 +23,7 @@ from ottla.client._history.state_fold import StateFold
 from ottla.client._history.version import NEW_KEY, Version, digest_of, header_value
 from ottla.client._producer.conditions import EXPECTED_OFFSET
 from ottla.client._producer.record import SerializedRecord
+from ottla.model.internal_topics import SNAPSHOTS_SUFFIX
 from ottla.wire.conditions import NO_RECORD
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -42,7 +43,7 @@ TOPIC_CONFIG: Final = {
 
 def snapshot_topic(topic: str) -> str:
     """Return the name of the topic with the snapshots of a topic's keys, under the same keys."""
-    return f"{topic}-ottla-snapshots"
+    return topic + SNAPSHOTS_SUFFIX
 
 
 class _Slot(Struct, frozen=True, kw_only=True):
