@@ -32,10 +32,14 @@ def is_status_topic(name: str) -> bool:
     return name in (BACKUPS, LOSSES) or name.endswith(APPLICATION_STATUS_SUFFIX)
 
 
+def is_unannounced(name: str) -> bool:
+    """Return True for a topic that Ottla creates beside a user's topics, and that no job's pattern may select."""
+    return is_status_topic(name) or name.endswith(SNAPSHOTS_SUFFIX)
+
+
 def is_selected_by(pattern: re.Pattern[str] | str, name: str) -> bool:
     """Return True if a job that subscribes to a pattern reads this topic."""
-    is_unannounced = is_status_topic(name) or name.endswith(SNAPSHOTS_SUFFIX)
-    return not is_unannounced and re.fullmatch(pattern, name) is not None
+    return not is_unannounced(name) and re.fullmatch(pattern, name) is not None
 
 
 def is_sql_command_topic(name: str) -> bool:

@@ -12,7 +12,7 @@ from zlib import crc32
 from msgspec import Struct
 
 from ottla.formats.serdes import Serde
-from ottla.model.internal_topics import is_status_topic
+from ottla.model.internal_topics import is_unannounced
 from ottla.streams.batch import Batch
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.context import Context, Forward, Operator
@@ -221,7 +221,7 @@ class Topology:
         sources = [*self.sources, *(part.sources[0] for part in self.global_parts)]
         named = {topic for source in sources if source.pattern is None for topic in source.topics}
         written = {*self._names, *side_outputs, *(sink.topic for sink in self.sinks())}
-        candidates = sorted(topic for topic in set(topics) - named - written if not is_status_topic(topic))
+        candidates = sorted(topic for topic in set(topics) - named - written if not is_unannounced(topic))
         repartitioned = {input_repartition(self.name, topic) for topic in (*candidates, *named)}
         candidates = [topic for topic in candidates if topic not in repartitioned]
         matches: Matches = {}
