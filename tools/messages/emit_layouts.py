@@ -36,4 +36,7 @@ def _row(member: Field, message: Message) -> str:
 
 
 def _range(versions: Versions) -> str:
-    return f"range({versions.lowest}, {versions.highest + 1})" if versions else "range(0)"
+    if not versions:
+        return "range(0)"
+    start = f"{versions.lowest}, " if versions.lowest else ""
+    return f"range({start}{versions.highest + 1})"
