@@ -104,6 +104,26 @@ def test_java(script: Script, idempotence: str) -> None:
     script.check([int(line) if line.isdecimal() else line for line in done.stdout.decode().splitlines()])
 
 
+def test_confluent_kafka_continues_with_its_next_transaction(script: Script) -> None:
+    confluent = pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
+    settings = {"transactional.id": script.topic, "partitioner": "murmur2_random", "retry.backoff.ms": 5}
+    producer = confluent.Producer({"bootstrap.servers": script.bootstrap, **settings})
+    producer.list_topics(script.topic, SECONDS)
+    producer.init_transactions(SECONDS)
+    outcomes = []
+    # A conflict as the producer's first batch, and two in a row.
+    for expected in (7, NO_RECORD, NO_RECORD, NO_RECORD, 1):
+        producer.begin_transaction()
+        producer.produce(script.topic, b"", b"key", headers=[(EXPECTED_OFFSET, b"%d" % expected)])
+        try:
+            producer.commit_transaction(SECONDS)
+            outcomes.append(ErrorCode.NONE)
+        except confluent.KafkaException as error:
+            outcomes.append(error.args[0].code())
+            producer.abort_transaction(SECONDS)
+    assert [ErrorCode(code).name for code in outcomes] == ["INVALID_RECORD", "NONE", *["INVALID_RECORD"] * 2, "NONE"]
+
+
 # The client leaves sockets of its background threads to the garbage collector.
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnraisableExceptionWarning", "ignore::ResourceWarning")
 @pytest.mark.parametrize("idempotence", [True, False])

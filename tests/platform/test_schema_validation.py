@@ -98,6 +98,21 @@ def deliver(producer: Producer, topic: str, sent: Record, partition: int = 0) ->
     return codes[0]
 
 
+def test_confluent_kafka_commits_the_transaction_after_a_rejected_one(broker: KafkaBroker, their_registry: Any) -> None:
+    topic = broker.topic(config=PAYLOADS)
+    good = serialized(their_registry, "AVRO", topic, {})
+    producer = Producer(broker.client_config | {"transactional.id": topic, "retry.backoff.ms": "5"})
+    producer.list_topics(topic, 90)
+    producer.init_transactions(90)
+    for _ in range(2):
+        producer.begin_transaction()
+        assert deliver(producer, topic, good._replace(value=b"junk")) == ErrorCode.INVALID_RECORD
+        producer.abort_transaction(90)
+        producer.begin_transaction()
+        assert deliver(producer, topic, good) == 0
+        producer.commit_transaction(90)
+
+
 @pytest.mark.parametrize("in_header", [False, True])
 @pytest.mark.parametrize("strategy", STRATEGIES)
 @pytest.mark.parametrize("kind", ["AVRO", "JSON", "PROTOBUF"])

@@ -61,7 +61,8 @@ class PostponedBatches:
         postponed = self._batches.get(key)
         if postponed is None:
             return
-        if header.base_sequence <= postponed.sequence or _has_passed(producers, header, postponed.sequence):
+        is_retry = header.base_sequence <= postponed.sequence
+        if is_retry or _has_passed(producers, header, postponed.sequence) or producers.follows_refusal(header):
             del self._batches[key]
             return
         postponed.later_batches += 1

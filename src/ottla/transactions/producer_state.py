@@ -8,6 +8,9 @@ A snapshot contains only the last batch of a producer, but when a broker stops, 
 Apache Kafka refuses the retry of the others as out of order; the idempotent producer then starts a new epoch, and the
 batches are appended twice. Ottla reads the missing batches from the log (``recall``) when such a retry arrives.
 
+librdkafka does not reuse the sequence numbers of a transaction's batch that was refused for its content, and keeps its
+epoch. So after the abort of that transaction, the next batch may continue behind the refused one (``record_refusal``).
+
 ``check`` decides and changes nothing. ``record`` adds a batch that *was* appended (by the leader after ``check``, by a
 follower, by recovery) and checks nothing.
 
@@ -50,6 +53,7 @@ __all__ = [
     "encode_snapshot",
 ]
 
+REFUSALS_MAX: Final = 1000
 BATCHES_RETAINED: Final = 5
 LATE_TRANSACTION_BUFFER_MS: Final = 5 * 60 * 1000
 PRODUCER_ID_EXPIRATION_MS_DEFAULT: Final = 86_400_000
@@ -188,10 +192,16 @@ class ProducerState:
         return None
 
 
+class _Refusal(Struct):
+    producer_epoch: int
+    last_sequence: int
+    is_aborted: bool = False
+
+
 class ProducerStateTable:
     """The states of all producers of one partition."""
 
-    __slots__ = ("_completed", "_ongoing", "_producers", "expiration_ms", "recall")
+    __slots__ = ("_completed", "_ongoing", "_producers", "_refusals", "expiration_ms", "recall")
 
     def __init__(self, *, expiration_ms: int = PRODUCER_ID_EXPIRATION_MS_DEFAULT) -> None:
         self.expiration_ms = expiration_ms
@@ -202,6 +212,8 @@ class ProducerStateTable:
         """Producer id by the first offset of each open transaction, in ascending order."""
         self._completed: dict[int, int] = {}
         """Offset of the marker by the first offset of each decided transaction, until the marker is replicated."""
+        self._refusals: dict[int, _Refusal] = {}
+        """By producer id, until its next batch. Only the leader that has refused a batch knows it."""
 
     def __len__(self) -> int:
         return len(self._producers)
@@ -269,13 +281,28 @@ class ProducerStateTable:
                 return duplicate
             if header.producer_epoch < state.producer_epoch:
                 raise _stale_epoch(header.producer_id, header.producer_epoch, state, "smaller than")
-            if origin is _CLIENT:
+            if origin is _CLIENT and not self.follows_refusal(header):
                 _check_sequence(header, state)
         if state.transaction_first_offset is not None and not header.attributes & TRANSACTIONAL_FLAG:
             raise KafkaError(
                 ErrorCode.INVALID_TXN_STATE, f"Expected transactional write from producer {header.producer_id}"
             )
         return None
+
+    def follows_refusal(self, header: BatchHeader) -> bool:
+        """Return True if a batch continues behind a refused one, whose transaction has been aborted."""
+        refusal = self._refusals.get(header.producer_id)
+        if refusal is None or not refusal.is_aborted or refusal.producer_epoch != header.producer_epoch:
+            return False
+        return _follows(header.base_sequence, refusal.last_sequence)
+
+    def record_refusal(self, header: BatchHeader) -> None:
+        """Record that a batch was refused for its content. Only that of a transaction has an effect."""
+        if header.attributes & TRANSACTIONAL_FLAG:
+            last_sequence = (header.base_sequence + header.last_offset_delta) & SEQUENCE_MAX
+            self._refusals[header.producer_id] = _Refusal(header.producer_epoch, last_sequence)
+            if len(self._refusals) > REFUSALS_MAX:
+                del self._refusals[next(iter(self._refusals))]
 
     def check_marker(
         self,
@@ -333,6 +360,8 @@ class ProducerStateTable:
         state.active_ms = now_ms
         if marker is not None:
             return self._record_marker(state, marker, offset)
+        if self._refusals:
+            self._refusals.pop(producer_id, None)
         if len(state.batches) == BATCHES_RETAINED:
             del state.batches[0]
         state.batches.append(RetainedBatch.of(header, offset))
@@ -345,6 +374,8 @@ class ProducerStateTable:
         first_offset = state.transaction_first_offset
         state.coordinator_epoch = marker.coordinator_epoch
         state.transaction_first_offset = None
+        if not marker.committed and state.producer_id in self._refusals:
+            self._refusals[state.producer_id].is_aborted = True
         if first_offset is None:
             return None
         self._ongoing.pop(first_offset, None)
@@ -467,6 +498,7 @@ class ProducerStateTable:
     def clear(self) -> None:
         """Remove everything, before a snapshot is loaded and the log after it is applied again, or for an empty log."""
         self._producers.clear()
+        self._refusals.clear()
         self._ongoing.clear()
         self._completed.clear()
 

@@ -88,6 +88,22 @@ def test_batches_follow_each_other() -> None:
     assert log.append(header(6)) == 6
 
 
+@pytest.mark.parametrize("written", [0, 2])
+def test_only_after_the_abort_a_batch_may_continue_behind_a_refused_one(written: int) -> None:
+    log = Partition()
+    if written:
+        log.append(header(0, written, flags=TRANSACTIONAL_FLAG))
+    log.end(committed=True)
+    log.table.record_refusal(header(written, 3, flags=TRANSACTIONAL_FLAG))
+    behind = header(written + 3, flags=TRANSACTIONAL_FLAG)
+    assert log.refused(behind) is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    log.end(committed=False)
+    assert log.refused(header(written + 4, flags=TRANSACTIONAL_FLAG)) is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    offset = log.append(behind)
+    assert log.append(behind) == Duplicate(written + 2, written + 2, 1000)
+    assert offset == written + 2
+
+
 def test_the_last_five_batches_are_answered_again() -> None:
     log = Partition()
     for n in range(7):

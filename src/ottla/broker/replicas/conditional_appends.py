@@ -57,7 +57,9 @@ class ConditionalAppends:
         except KafkaError as error:
             if error.code is TRY_AGAIN:
                 self._postponed.record(log.topic_partition, header)
-            elif _is_unknown_producer(log, header):
+                raise
+            log.producers.record_refusal(header)
+            if _is_unknown_producer(log, header):
                 self._postponed.record_rejected(log.topic_partition, header)
             raise
 

@@ -216,6 +216,7 @@ class SchemaValidation:
         self.refusals.record(place.topic, batch.context, error)
         if not isinstance(error, Undecided):
             self._postponed.forget(place, batch.header)
+            batch.partition.producers_for(batch.header).record_refusal(batch.header)
             return
         self._postponed.record(place, batch.header)
         self._first_arrivals[place, batch.header] = batch.check.arrived
