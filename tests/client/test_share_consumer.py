@@ -93,7 +93,7 @@ def test_only_released_records_come_back(bootstrap: str, run: Run) -> None:
 
 @pytest.mark.parametrize(("fails", "first_left"), [(True, 3), (False, 4)])
 def test_the_last_record_is_accepted_only_without_an_exception(
-    bootstrap: str, run: Run, fails: bool, first_left: int
+    bootstrap: str, run: Run, cluster_kind: str, fails: bool, first_left: int
 ) -> None:
     queue = WorkQueue(bootstrap, range(10))
     with suppress(LookupError), queue.blocking_consumer() as consumer:
@@ -103,7 +103,11 @@ def test_the_last_record_is_accepted_only_without_an_exception(
 
     async def rest() -> list[int]:
         async with queue.consumer() as successor:
-            return values(await take(successor, 10 - first_left))
+            records = await take(successor, 10 - first_left)
+        if cluster_kind == "ottla":
+            # Only the record that the program has failed on has used up a delivery.
+            assert [record.value for record in records if record.delivery_count > 1] == ([3] if fails else [])
+        return values(records)
 
     assert queue.lag() == 10 - first_left
     assert run(rest()) == list(range(first_left, 10))

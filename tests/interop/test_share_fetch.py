@@ -22,6 +22,8 @@ CONFIG = {
 DELIBERATE = {
     r"no bytes\.responses": "Ottla returns one batch, as for Fetch; with Apache Kafka the consumer never gets a record",
     r"after a deletion\[0\]": "Apache Kafka delivers the deleted records of the batch with the log's start",
+    r"released by the \w+\.responses.*delivery_count": "on Ottla a clean close does not count as a delivery",
+    r"(still full|redelivers|accepts the start|continues)\..*": "Ottla limits locks, not the distance from the start",
     r".*error_message": "Ottla's messages name the cause",
     r"read_\w+ markers": "Ottla archives markers itself; Apache Kafka lets a member report them as gaps",
 }

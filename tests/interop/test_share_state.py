@@ -4,6 +4,7 @@ import time
 from contextlib import contextmanager
 from pathlib import Path
 from random import Random
+from typing import Any
 
 import pytest
 
@@ -16,7 +17,7 @@ from harness.processes import wait_until
 from harness.recordings import fingerprint
 from harness.share_progress import GROUP, GROUP_SETTINGS, PARTITIONS, TOPIC, WorkQueue, join_streams_group
 from ottla.client import ConfigResource, TopicPartition
-from ottla.client.sync import Admin
+from ottla.client.sync import Admin, Producer, ShareConsumer
 from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE
 from ottla.shares.coordinator.keys import state_partition
 from ottla.shares.coordinator.records import decode_record, encode_record
@@ -93,6 +94,33 @@ def test_a_share_group_continues_after_a_takeover(kinds, config, tmp_path):
             queue = queue or WorkQueue(node, Random(seeds.seed()))
             queue.work(node)
         assert_same_format(node)
+
+
+@pytest.mark.soak
+def test_apache_kafka_continues_behind_a_record_that_many_have_overtaken(tmp_path: Path) -> None:
+    count = 50_000
+    options: dict[str, Any] = {"group": GROUP, "topics": [TOPIC], "acknowledgement_mode": "explicit"}
+    with running("ottla", tmp_path / "data") as node, Producer(node.bootstrap) as producer:
+        WorkQueue(node, Random(seeds.seed()))
+        for _ in range(count // 1000):
+            producer.send_many(TOPIC, [b""] * 1000, partition=0)
+        with ShareConsumer(node.bootstrap, **options) as consumer:
+            delivered = 0
+            while delivered < count:
+                records = consumer.get_many(seconds=90)
+                assert records
+                delivered += len(records)
+                for record in records:
+                    if record.offset:
+                        consumer.acknowledge(record, "accept" if record.offset % 700 else "reject")
+            consumer.commit()
+        producer.send_many(TOPIC, [b"new"], partition=0)
+    with running("apache", tmp_path / "data") as node, ShareConsumer(node.bootstrap, **options) as consumer:
+        for offset in (0, count):
+            (record,) = consumer.get_many(seconds=90)
+            assert record.offset == offset
+            consumer.acknowledge(record)
+            consumer.commit()
 
 
 @pytest.mark.parametrize(

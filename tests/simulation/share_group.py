@@ -1,4 +1,4 @@
-"""A share group that consumes the topic of a run. Its workers accept, release and abandon records at random.
+"""A share group that consumes the topic of a run. Its workers accept, release, abandon and hold records.
 
 The promises:
 - Every record is delivered until a worker accepts it, and the group's lag ends at 0.
@@ -49,10 +49,15 @@ SHARE_CONFIG = {
     "group.share.max.delivery.count.limit": "25",
 }
 # Faults alone must not use up the delivery attempts of a record.
-GROUP_CONFIG = {"share.auto.offset.reset": "earliest", "share.delivery.count.limit": "25"}
+GROUP_CONFIG = {
+    "share.auto.offset.reset": "earliest",
+    "share.delivery.count.limit": "25",
+    "share.partition.max.record.locks": "100",
+}
 GROUP_RESOURCE = 32
 ACCEPT = 1
 RELEASE = 2
+RENEW = 4
 REJOIN = (ErrorCode.UNKNOWN_MEMBER_ID, ErrorCode.FENCED_MEMBER_EPOCH)
 NEW_SESSION = (ErrorCode.SHARE_SESSION_NOT_FOUND, ErrorCode.INVALID_SHARE_SESSION_EPOCH, ErrorCode.UNKNOWN_TOPIC_ID)
 
@@ -146,6 +151,7 @@ class Worker(Client):
 
     async def session(self, wire: Wire) -> None:
         self._epochs = count()
+        held: dict[int, Value] = {}
         while not self.enough:
             topic_id = self._member.assigned.get(self._partition)
             if topic_id is None:
@@ -155,6 +161,14 @@ class Worker(Client):
                 await asyncio.sleep(self.dice.uniform(0, 8))  # A backlog forms, and the leader may change meanwhile.
             acquired = await self._fetch(wire, topic_id)
             await asyncio.sleep(self.dice.expovariate(1 / PAUSE_SECONDS))
+            # A slow job stays locked while later ones complete.
+            if held and self.dice.random() < 0.03:
+                acquired = held | acquired
+                held = {}
+            elif held:
+                await self._acknowledge(wire, topic_id, dict.fromkeys(held, RENEW), [])
+            elif acquired and self.dice.random() < 0.05:
+                held = dict([acquired.popitem()])
             # The lock of a record without an outcome expires.
             outcomes = {
                 offset: self.dice.choices((ACCEPT, RELEASE), (9, 1))[0]
@@ -203,6 +217,7 @@ class Worker(Client):
             group_id=GROUP,
             member_id=self.name,
             share_session_epoch=next(self._epochs),
+            is_renew_ack=RENEW in outcomes.values(),
             topics=[AcknowledgeTopic(topic_id=topic_id, partitions=[wanted])],
         )
         self._group.accepted.update(accepted)

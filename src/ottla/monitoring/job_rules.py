@@ -2,7 +2,7 @@
 
 1. A job that has failed is a problem. A paused one is not.
 2. A job that has had work but no progress for ``stall_seconds`` is a problem. An idle one has no work.
-3. The warnings of a job are warnings.
+3. The warnings of a job are warnings. So is a single record that has taken ``stall_seconds``.
 4. Dropped records are a warning until they are acknowledged: the job does what it was configured to do.
 
 ``prometheus.job_alerts`` has one alert for each rule.
@@ -63,25 +63,21 @@ def _fault(kind: JobKind, parts: list[JobStatus], stall_seconds: float, url: str
         finding = f"{kind.noun} {name} has failed{_where(failed, parts)}: {cause}"
         next_step = kind.after_revocation if failed[0].is_revoked else kind.after_failure
         return problem(kind.check, finding, _next_step(kind, next_step, name, url))
-    stalled = [part for part in parts if _is_stalled(part, stall_seconds)]
+    stalled = [part for part in parts if part.stall is not None and part.stall.has_lasted(stall_seconds)]
     if stalled and (stall := stalled[0].stall) is not None:
         finding = f"{kind.noun} {name} is stalled{_where(stalled, parts)}, for {_duration(stall.seconds)}"
         finding += f": {_short(stall.reason)}"
         return problem(kind.check, finding, _next_step(kind, kind.after_stall, name, url))
-    if warned := [part for part in parts if part.warnings]:
-        finding = f"{kind.noun} {name}{_where(warned, parts)}: {_short('; '.join(warned[0].warnings))}"
+    if warned := [part for part in parts if part.all_warnings(stall_seconds)]:
+        reasons = "; ".join(warned[0].all_warnings(stall_seconds))
+        finding = f"{kind.noun} {name}{_where(warned, parts)}: {_short(reasons)}"
         next_step = "remove the cause; `{show}` shows the whole message."
         return warning(kind.check, finding, _next_step(kind, next_step, name, url))
     return None
 
 
-def _is_stalled(job: JobStatus, stall_seconds: float) -> bool:
-    return job.stall is not None and job.stall.seconds > 0 and job.stall.seconds >= stall_seconds
-
-
 def _dropped(kind: JobKind, name: str, drops: Drops, url: str) -> HealthRow:
-    reasons = ", ".join(f"{reason}: {count:,}" for reason, count in sorted(drops.by_reason.items()))
-    finding = f"{kind.noun} {name} has dropped {count_text(drops.count, 'record')} ({reasons})"
+    finding = f"{kind.noun} {name} has dropped {count_text(drops.count, 'record')} ({drops.reasons})"
     if drops.age_seconds is not None:
         finding += f", the last {_duration(drops.age_seconds)} ago"
     if drops.last is not None:

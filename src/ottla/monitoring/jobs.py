@@ -25,6 +25,9 @@ class Stall(Struct, frozen=True):
     reason: str
     seconds: float
 
+    def has_lasted(self, seconds: float) -> bool:
+        return self.seconds > 0 and self.seconds >= seconds
+
 
 class Drops(Struct, frozen=True, kw_only=True, omit_defaults=True):
     """The records that a job has left out of its result, since it was created or computed again."""
@@ -59,6 +62,11 @@ class Drops(Struct, frozen=True, kw_only=True, omit_defaults=True):
     def count(self) -> int:
         return sum(self.by_reason.values())
 
+    @property
+    def reasons(self) -> str:
+        """Such as ``late: 1, rejected: 2``."""
+        return ", ".join(f"{reason}: {count:,}" for reason, count in sorted(self.by_reason.items()))
+
 
 class JobStatus(Struct, frozen=True, kw_only=True):
     """A job, or its part in one task or on one server. A job that is idle is ``running``."""
@@ -73,9 +81,17 @@ class JobStatus(Struct, frozen=True, kw_only=True):
     """True if the failure is a pause for a permission that the job's author has lost."""
     stall: Stall | None = None
     """Only a job that is running or starting can have one."""
+    slowest: Stall | None = None
+    """The record on which it has worked for the longest time, if others need not wait for that."""
     warnings: tuple[str, ...] = ()
     """Why it works only in part, or why its result may be wrong."""
     drops: Drops | None = None
+
+    def all_warnings(self, stall_seconds: float) -> tuple[str, ...]:
+        """Return the warnings, and the slowest record if it has taken ``stall_seconds``."""
+        if self.slowest is not None and self.slowest.has_lasted(stall_seconds):
+            return (*self.warnings, self.slowest.reason)
+        return self.warnings
 
 
 class ServiceReport(Struct, frozen=True, kw_only=True):
@@ -104,7 +120,7 @@ def add_job_metrics(exposition: Exposition, prefix: str, jobs: Iterable[tuple[Jo
     for job, named in jobs:
         failed.add(job.state == "failed", named)
         stalled.add(0 if job.stall is None else job.stall.seconds, named)
-        warnings.add(len(job.warnings), named)
+        warnings.add(len(job.all_warnings(STALL_SECONDS)), named)
         if job.drops is None:
             continue
         dropped.add(job.drops.count, named)

@@ -101,7 +101,10 @@ SHARE_GROUPS: Final = JobKind(
     alert="ShareGroup",
     observe=share_groups.observe,
     show="ottla group describe {name}",
-    after_stall="remove the cause, or restart a worker that hangs. `{show}` shows the backlog.",
+    after_stall=(
+        "read the workers' logs: restore the service for which they wait, or restart one that hangs. `{show}` shows "
+        "the backlog."
+    ),
     after_drops=(
         "correct the workers, or raise the topic's retention, and send the records again. With "
         "run(dead_letter_topic=...), those that are given up are kept."

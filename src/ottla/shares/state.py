@@ -5,12 +5,15 @@ it, state batches describe the records that have been delivered; a record in no 
 """
 
 from enum import IntEnum
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 
 from ottla.model import Uuid
 from ottla.wire.share_losses import NO_LOSSES, ShareLosses
+
+COMPLETE_COUNT_MAX: Final = 2**31 - 1
+"""Kafka's formats have an int32 for the complete offsets behind the start offset. Any more count towards the lag."""
 
 
 class SharePartitionKey(NamedTuple):

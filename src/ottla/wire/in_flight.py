@@ -6,7 +6,7 @@ as the group's coordinator. Each partition that it leads then has the number in 
 Other brokers ignore the tag, so their answers have no numbers.
 
 While the dead letters of a partition cannot be written, a second tag has the reason, in UTF-8. While its members
-have a backlog, a third one has a ``DeliveryWait``, as a big-endian int64 and a boolean.
+have a backlog, a third one has a ``DeliveryWait``, as big-endian int64 and booleans.
 """
 
 import struct
@@ -15,7 +15,7 @@ from typing import Final, NamedTuple
 IN_FLIGHT_TAG: Final = 10_932
 DEAD_LETTER_ERROR_TAG: Final = 11_191
 WAIT_TAG: Final = 10_941
-_WAIT: Final = struct.Struct(">q?")
+_WAIT: Final = struct.Struct(">q??qq")
 
 Tags = tuple[tuple[int, bytes], ...]
 
@@ -23,10 +23,16 @@ REQUEST_TAGS: Final[Tags] = ((IN_FLIGHT_TAG, b""),)
 
 
 class DeliveryWait(NamedTuple):
-    """For how long no record was completed. ``is_blocked``: the limit of locks holds back all other records."""
+    """For how long the members of a partition have completed no record."""
 
     waited_ms: int
     is_blocked: bool
+    """True if the limit of locks, or of pending dead letters, holds back all other records."""
+    is_working: bool = False
+    """True if long jobs explain the wait: no other record waits, or the group's lock duration allows for them."""
+    held_offset: int = -1
+    """The record with the oldest lock, unless the group's lock duration allows for it."""
+    held_ms: int = 0
 
 
 def asks_in_flight(tags: Tags) -> bool:

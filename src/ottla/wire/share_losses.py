@@ -12,11 +12,13 @@ from ottla.wire.in_flight import Tags
 
 LOSSES_TAG: Final = 10_940
 ASK_LOSSES: Final[Tags] = ((LOSSES_TAG, b""),)
-_LAYOUT: Final = struct.Struct(">6q")
+OFFSETS_MAX: Final = 10
+_LAYOUT: Final = struct.Struct(">6qB")
+"""The counts, and the number of offsets that follow."""
 
 
 class ShareLosses(NamedTuple):
-    """No field ever decreases."""
+    """No count ever decreases."""
 
     rejected: int = 0
     exhausted: int = 0
@@ -28,14 +30,24 @@ class ShareLosses(NamedTuple):
     deleted: int = 0
     deleted_until: int = 0
     """The offset after the last record that was deleted from the log before it was complete."""
+    offsets: tuple[int, ...] = ()
+    """Those of the latest rejected and exhausted records, the oldest first."""
 
     @property
     def given_up(self) -> int:
         return self.rejected + self.exhausted + self.dead_letters
 
+    def with_dropped(self, offsets: range, *, is_rejected: bool) -> "ShareLosses":
+        """Return the losses after these records were given up without a dead letter."""
+        latest = (*self.offsets, *offsets[-OFFSETS_MAX:])[-OFFSETS_MAX:]
+        if is_rejected:
+            return self._replace(rejected=self.rejected + len(offsets), offsets=latest)
+        return self._replace(exhausted=self.exhausted + len(offsets), offsets=latest)
+
     def updated(self, reported: "ShareLosses", now_ms: int) -> "ShareLosses":
         """Return the counts after a leader's report, which may be a repeated or a late one."""
-        merged = ShareLosses(*map(max, self, reported))
+        later = max(self, reported, key=lambda losses: losses.rejected + losses.exhausted)
+        merged = ShareLosses._make(map(max, self, reported))._replace(offsets=later.offsets)
         return merged._replace(given_up_ms=now_ms) if merged.given_up > self.given_up else merged
 
 
@@ -47,12 +59,17 @@ def asks_losses(tags: Tags) -> bool:
 
 
 def encode_losses(losses: ShareLosses) -> Tags:
-    return () if losses == NO_LOSSES else ((LOSSES_TAG, _LAYOUT.pack(*losses)),)
+    if losses == NO_LOSSES:
+        return ()
+    size = len(losses.offsets)
+    return ((LOSSES_TAG, _LAYOUT.pack(*losses[:-1], size) + struct.pack(f">{size}q", *losses.offsets)),)
 
 
 def decode_losses(tags: Tags) -> ShareLosses:
     """Return the counts in tagged fields. A later release may append fields."""
     for tag, content in tags:
         if tag == LOSSES_TAG and len(content) >= _LAYOUT.size:
-            return ShareLosses._make(_LAYOUT.unpack_from(content))
+            *counts, size = _LAYOUT.unpack_from(content)
+            size = min(size, (len(content) - _LAYOUT.size) // 8)
+            return ShareLosses._make((*counts, struct.unpack_from(f">{size}q", content, _LAYOUT.size)))
     return NO_LOSSES

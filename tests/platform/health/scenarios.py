@@ -334,13 +334,13 @@ def queue_without_dead_letter_topic(scene: Scene) -> str:
     consumer = scene.faults.enter_context(queue(scene, "stopped", 150, *settings))
     handled = []
 
-    def is_at_limit() -> bool:
+    def is_through() -> bool:
         for record in consumer.get_many(seconds=0.1):
             consumer.acknowledge(record, "accept" if record.offset else "reject")
             handled.append(record.offset)
-        return len(handled) >= 100
+        return len(handled) >= 150
 
-    until(is_at_limit, "the limit of locks")
+    until(is_through, "the records beyond the limit of locks")
     consumer.get_many(seconds=0.1)
     return "stopped"
 
@@ -349,6 +349,17 @@ def queue_with_hanging_worker(scene: Scene) -> str:
     consumer = scene.faults.enter_context(queue(scene, "hung", 5))
     until(lambda: consumer.get_many(seconds=0.1), "a delivery")
     return "hung"
+
+
+def queue_in_an_outage(scene: Scene) -> str:
+    """The worker holds a job and renews its lock, while others wait."""
+    queue(scene, "renewing", 5)
+    options: dict[str, Any] = {"acknowledgement_mode": "explicit", "acquire_mode": "record_limit"}
+    consumer = ShareConsumer(scene.bootstrap, group="renewing", topics=["renewing"], **options)
+    (record,) = scene.faults.enter_context(consumer).get_many(1, seconds=90)
+    consumer.acknowledge(record, "renew")
+    consumer.commit()
+    return "renewing"
 
 
 def queue_that_gives_up(scene: Scene) -> str:
@@ -484,6 +495,7 @@ SCENARIOS = (
     Scenario("application", "loss", skipping_application, "(unreadable: 1)", lose_again=skip_again),
     Scenario("share-group", "stall", queue_without_dead_letter_topic, "dlq.missing cannot be written"),
     Scenario("share-group", "stall", queue_with_hanging_worker, "its members complete no record"),
+    Scenario("share-group", "stall", queue_in_an_outage, "they hold 1 record, and offset 0 of renewing-0 has been"),
     Scenario(
         "share-group", "loss", queue_that_gives_up, "(delivery limit reached: 1, rejected: 1)", lose_again=reject_again
     ),

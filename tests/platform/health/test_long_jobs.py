@@ -1,11 +1,13 @@
-"""A queue whose jobs take long is not stalled."""
+"""A queue whose jobs take long is not stalled. Its slow and given-up jobs are named."""
 
 import json
+import re
 from contextlib import ExitStack
 from functools import partial
 from pathlib import Path
 
 from harness.command import Ottla
+from ottla.client import ShareRecord
 from ottla.client.sync import ShareConsumer
 from ottla.testing import KafkaBroker
 
@@ -32,3 +34,31 @@ def test_a_job_within_a_raised_lock_duration_is_no_stall(tmp_path: Path) -> None
 
         until(has_stall, "a stall")
         assert [finding.partition(" is stalled")[0] for finding in stalls] == ["share group hung"]
+
+
+def test_a_slow_job_and_a_rejected_one_are_named_with_a_command_that_prints_them(tmp_path: Path) -> None:
+    with KafkaBroker() as broker:
+        ottla = Ottla(broker.bootstrap_servers, tmp_path)
+        send(broker.bootstrap_servers, "jobs", 3)
+        ottla("config", "set", "group", "workers", "share.auto.offset.reset=earliest")
+        with ShareConsumer(
+            ottla.bootstrap, group="workers", topics=["jobs"], acknowledgement_mode="explicit"
+        ) as worker:
+            records: list[ShareRecord] = []
+            until(lambda: records.extend(worker.get_many(seconds=0.1)) or len(records) == 3, "the deliveries")
+            for record, outcome in zip(records, ("renew", "accept", "reject"), strict=True):
+                worker.acknowledge(record, outcome)
+            worker.commit()
+            warnings: list[str] = []
+
+            def has_both() -> bool:
+                report = json.loads(ottla.run("cluster", "health", "--stalled-after", "1s", "-o", "json").stdout)
+                rows = [row for row in report["checks"] if "share group workers" in row["finding"]]
+                assert {row["severity"] for row in rows} == {"warning"}
+                warnings[:] = [row["finding"] for row in rows]
+                return len(warnings) == 2
+
+            until(has_both, "the warnings")
+        commands = re.findall(r"`ottla (consume .*?)`", "".join(warnings))
+        assert sorted(json.loads(ottla(*command.split()).stdout)["offset"] for command in commands) == [0, 2]
+        assert "(rejected: 1): offset 2 of jobs-0 was given up" in ottla("group", "describe", "workers").stdout.decode()

@@ -16,6 +16,7 @@ LEAVES_OUT = re.compile(r"\b((skip|drop)(s|ped|ping)?|discard\w*|deleted before|
 COUNTS = re.compile(r"\.dropped\b|\.skipped \+=|\.report\(|\.follow_log_start\(")
 LEVELS = ("info", "warning", "error")
 NOT_COUNTED_THERE = {
+    "broker/shares/delivery/drop_log.py": "the ledger has counted the records",
     "client/_share/dead_letters.py": "the broker counts a rejection, and health checks count the dead letters",
     "client/_share/preparation.py": "a new group starts at the end, as its setting says",
     "connect/connectors/http_sinks/resumable.py": "its callers count errors; a null value is a deletion",

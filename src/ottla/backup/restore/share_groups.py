@@ -15,7 +15,7 @@ from ottla.model import Uuid
 from ottla.model.partitioning import partition_for
 from ottla.shares.coordinator.keys import state_partition
 from ottla.shares.coordinator.records import UNSET, ShareRecord, ShareSnapshot, encode_record
-from ottla.shares.state import DeliveryState, SharePartitionKey
+from ottla.shares.state import COMPLETE_COUNT_MAX, DeliveryState, SharePartitionKey
 from ottla.wire.messages.share_group_metadata_key import ShareGroupMetadataKey
 from ottla.wire.messages.share_group_metadata_value import ShareGroupMetadataValue
 from ottla.wire.messages.share_group_state_partition_metadata_key import ShareGroupStatePartitionMetadataKey
@@ -81,7 +81,7 @@ def _snapshot(share: ShareProgress, now_ms: int) -> ShareSnapshot:
     complete = sum(batch.last_offset - batch.first_offset + 1 for batch in share.batches if batch.state in _COMPLETE)
     return ShareSnapshot(
         start_offset=share.start_offset,
-        delivery_complete_count=UNSET if share.start_offset == UNSET else complete,
+        delivery_complete_count=UNSET if share.start_offset == UNSET else min(complete, COMPLETE_COUNT_MAX),
         create_timestamp=now_ms,
         write_timestamp=now_ms,
         batches=share.batches,

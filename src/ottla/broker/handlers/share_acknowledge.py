@@ -46,7 +46,7 @@ class ShareAcknowledgeHandler(Struct, frozen=True, kw_only=True):
         except KafkaError as error:
             return ShareAcknowledgeResponse(error_code=int(error.code), error_message=error.message)
         batches = batches_by_partition(member.group_id, request.topics)
-        acknowledged = delivery.acknowledge(member, batches, context.permits_topic, may_renew=request.is_renew_ack)
+        acknowledged = delivery.acknowledge(session, batches, context.permits_topic, may_renew=request.is_renew_ack)
         if request.share_session_epoch == FINAL_EPOCH:
             delivery.close_session(session)
         return acknowledged.map(partial(self._response, context, member.group_id))

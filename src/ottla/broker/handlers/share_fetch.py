@@ -12,6 +12,8 @@ Versions:
   renew locks, and acquires nothing (KIP-1222).
 
 Deviations:
+- A member gets at most its share of the unfinished records, even if that divides a batch (``fair_share``).
+- The records that a final request releases keep their delivery count (``ShareLedger``).
 - Transaction markers and the gaps between batches are archived by the broker, not acquired.
 - The deleted records of a batch that begins below the start of the log are not acquired.
 - With ``max_bytes`` 0 the response has one batch, as for Fetch.
@@ -76,7 +78,7 @@ class ShareFetchHandler(Struct, frozen=True, kw_only=True):
             if error.code is ErrorCode.SHARE_SESSION_LIMIT_REACHED:
                 return asyncio.sleep(min(request.max_wait_ms, WAIT_MS_MAX) / 1000, refusal)
             return refusal
-        acknowledged = delivery.acknowledge(member, batches, context.permits_topic, may_renew=request.is_renew_ack)
+        acknowledged = delivery.acknowledge(session, batches, context.permits_topic, may_renew=request.is_renew_ack)
         if request.share_session_epoch == FINAL_EPOCH:
             delivery.close_session(session)
         response: Deferred[ShareFetchResponse] = Deferred()

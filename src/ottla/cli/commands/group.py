@@ -108,15 +108,14 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
 
     A share group has finished all records before its start offset (DONE-BEFORE; `committed` in JSON). Its backlog
     (`lag`) counts the later offsets that are not finished, including the records in flight, which members have
-    acquired. Apache Kafka does not report the records in flight. The members of a streams group are shown
-    with their tasks.
+    acquired. Warnings name the cause of a stall, and the latest records that were given up. Apache Kafka reports
+    neither these nor the records in flight. The members of a streams group are shown with their tasks.
     """
     from ottla.cli.output.groups import print_description
 
     async def look(admin: "Admin") -> None:
         import msgspec
 
-        from ottla.model import TopicPartition
         from ottla.operations import groups
 
         described = [await groups.describe_group(admin, name) for name in names]
@@ -130,10 +129,7 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
             if group.type in ("share", "streams"):
                 await _print_settings(admin, group.group)
             if group.type == "share":
-                partitions = [TopicPartition(row.topic, row.partition) for row in group.partitions]
-                errors = await admin.share_group_dead_letter_errors(group.group, partitions)
-                for error in sorted(set(errors.values())):
-                    put(f"warning: {error}\n")
+                await _print_troubles(admin, group)
 
     run_client(watching(connection, look, watch))
 
@@ -300,6 +296,17 @@ async def _describe_all(admin: "Admin", names: Sequence[str]) -> list[GroupDescr
     from ottla.operations import groups
 
     return [await groups.describe_group(admin, name) for name in names]
+
+
+async def _print_troubles(admin: "Admin", group: GroupDescription) -> None:
+    from ottla.client._internal import share_group_snapshot
+    from ottla.model import TopicPartition
+    from ottla.monitoring.observers.share_groups import describe_troubles
+
+    snapshot = await share_group_snapshot(admin, group.group, len(group.members))
+    log_starts = {TopicPartition(row.topic, row.partition): row.start or 0 for row in group.partitions}
+    for trouble in describe_troubles(group.group, snapshot, log_starts):
+        put(f"warning: {trouble}\n")
 
 
 async def _print_settings(admin: "Admin", name: str) -> None:

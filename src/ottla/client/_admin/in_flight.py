@@ -36,6 +36,13 @@ async def dead_letter_errors(
     return await _ask_leaders(cluster, group_id, partitions, decode_dead_letter_error)
 
 
+async def all_leader_tags(
+    cluster: Cluster, group_id: str, partitions: Iterable[TopicPartition]
+) -> dict[TopicPartition, Tags]:
+    """Return all that the leaders report about one group."""
+    return await _ask_leaders(cluster, group_id, partitions, lambda tags: tags)
+
+
 async def leader_tags(
     leader: Peer, partitions_by_group: Mapping[str, Iterable[TopicPartition]]
 ) -> dict[str, dict[TopicPartition, Tags]]:

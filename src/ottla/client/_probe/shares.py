@@ -4,12 +4,15 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from ottla.client._admin.in_flight import leader_tags
+from ottla.client._admin.admin import Admin
+from ottla.client._admin.groups import ask_coordinator
+from ottla.client._admin.in_flight import all_leader_tags, leader_tags
 from ottla.client._probe.groups import GROUPS_PER_REQUEST, GroupSnapshot
 from ottla.model import TopicPartition
 from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
-from ottla.wire.in_flight import decode_dead_letter_error, decode_in_flight, decode_wait
+from ottla.wire.errors import KafkaError
+from ottla.wire.in_flight import Tags, decode_dead_letter_error, decode_in_flight, decode_wait
 from ottla.wire.messages.describe_share_group_offsets_request import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,
@@ -18,16 +21,23 @@ from ottla.wire.messages.describe_share_group_offsets_response import DescribeSh
 from ottla.wire.share_losses import ASK_LOSSES, NO_LOSSES, decode_losses
 
 
+async def share_group_snapshot(admin: Admin, name: str, members: int) -> GroupSnapshot:
+    """Return the progress of one share group, without a snapshot of the whole cluster. Raises ``KafkaError``."""
+    cluster = admin._cluster  # noqa: SLF001 - not part of the public interface
+    answer = await ask_coordinator(
+        cluster, name, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, _request([name]), lambda answer: answer.groups[0].error_code
+    )
+    if isinstance(answer, KafkaError):
+        raise answer
+    group = _with_progress(GroupSnapshot(type="share", members=members, offsets={}), answer.groups[0])
+    _add_reports(group, await all_leader_tags(cluster, name, group.backlog))
+    return group
+
+
 async def read_backlogs(groups: dict[str, GroupSnapshot], coordinator: Peer, names: Sequence[str]) -> None:
     """Add the start offsets and the backlog to the share groups with these names."""
     for start in range(0, len(names), GROUPS_PER_REQUEST):
-        chunk = names[start : start + GROUPS_PER_REQUEST]
-        request = DescribeShareGroupOffsetsRequest(
-            groups=[
-                DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None, unknown_tagged_fields=ASK_LOSSES)
-                for name in chunk
-            ]
-        )
+        request = _request(names[start : start + GROUPS_PER_REQUEST])
         response = await coordinator.request(ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request)
         for described in response.groups:
             groups[described.group_id] = _with_progress(groups[described.group_id], described)
@@ -39,14 +49,26 @@ async def read_in_flight(groups: Mapping[str, GroupSnapshot], leader: Peer, led:
     wanted = [(name, shared) for name, group in groups.items() if (shared := own.intersection(group.backlog))]
     for start in range(0, len(wanted), GROUPS_PER_REQUEST):
         for name, reported in (await leader_tags(leader, dict(wanted[start : start + GROUPS_PER_REQUEST]))).items():
-            group = groups[name]
-            for partition, tags in reported.items():
-                if (count := decode_in_flight(tags)) is not None:
-                    group.in_flight[partition] = count
-                if (wait := decode_wait(tags)) is not None:
-                    group.waits[partition] = wait
-                if (error := decode_dead_letter_error(tags)) is not None:
-                    group.dead_letter_errors[partition] = error
+            _add_reports(groups[name], reported)
+
+
+def _request(names: Sequence[str]) -> DescribeShareGroupOffsetsRequest:
+    return DescribeShareGroupOffsetsRequest(
+        groups=[
+            DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None, unknown_tagged_fields=ASK_LOSSES)
+            for name in names
+        ]
+    )
+
+
+def _add_reports(group: GroupSnapshot, reported: Mapping[TopicPartition, Tags]) -> None:
+    for partition, tags in reported.items():
+        if (count := decode_in_flight(tags)) is not None:
+            group.in_flight[partition] = count
+        if (wait := decode_wait(tags)) is not None:
+            group.waits[partition] = wait
+        if (error := decode_dead_letter_error(tags)) is not None:
+            group.dead_letter_errors[partition] = error
 
 
 def _with_progress(group: GroupSnapshot, described: DescribeShareGroupOffsetsResponseGroup) -> GroupSnapshot:

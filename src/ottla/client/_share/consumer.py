@@ -129,6 +129,9 @@ class ShareConsumer(Generic[KeyT, ValueT]):
     async def __aexit__(
         self, kind: type[BaseException] | None, error: BaseException | None, traceback: TracebackType | None
     ) -> None:
+        if isinstance(error, Exception) and self._state == "open":
+            # A record may have caused it. Ottla would not count the delivery of one that is only left to the close.
+            self._deliveries.acknowledge_all(AckType.RELEASE)
         await self.close(handed_out_is_done=kind is None)
 
     async def start(self) -> None:

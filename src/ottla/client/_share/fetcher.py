@@ -8,6 +8,7 @@ import asyncio
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterable, Sequence
 from math import ceil, inf
+from typing import Final
 
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.retry import is_retriable, request_backoff
@@ -18,13 +19,15 @@ from ottla.client._share.membership import Assignment
 from ottla.client._share.outcomes import Outcomes
 from ottla.client._share.records import ShareRecord
 from ottla.client._share.requests import ShareSettings
-from ottla.client._share.session import ShareSession
+from ottla.client._share.session import SHORT_WAIT_MS, TURN_WAIT_MS, ShareSession
 from ottla.model import Uuid
 from ottla.runtime.futures import wait_for
 from ottla.wire.errors import ErrorCode, KafkaError
 
 Unwrap = Callable[[ShareRecord], ShareRecord | None]
 """Returns the record that the program gets instead; None for one that is accepted unseen."""
+IDLE_SECONDS: Final = 0.25
+"""After so long without a record, no leader is expected to have a backlog."""
 
 
 class ShareFetcher:
@@ -46,6 +49,8 @@ class ShareFetcher:
         self._sessions: dict[int, ShareSession] = {}
         """By node id. The session that has waited longest for a quota comes first."""
         self._demand = 0
+        self._worked_at = -inf
+        """When a record was last acquired or acknowledged."""
         self._error: KafkaError | None = None
         self._failure: Exception | None = None
         self._changed = asyncio.Event()
@@ -116,6 +121,7 @@ class ShareFetcher:
     def acknowledge(self, lock: Lock, type_: AckType) -> None:
         session = self._sessions[lock.node_id]
         session.ledger.acknowledge(lock, type_)
+        self._worked_at = asyncio.get_running_loop().time()
         session.wake.set()
 
     async def flush(self) -> list[Ack]:
@@ -156,12 +162,15 @@ class ShareFetcher:
 
     # For the sessions
 
-    def may_long_poll(self) -> bool:
-        """Return True if a waiting fetch would hold up neither an acknowledgement nor the fetch of another leader."""
-        sessions = self._sessions.values()
-        if any(session.ledger.holds_locks for session in sessions):
-            return False
-        return self._leader_count() <= max(self._demand, 1)
+    def fetch_wait_ms(self) -> int:
+        """Return how long a fetch may wait, so that it holds up neither an acknowledgement nor another leader."""
+        if self._holds_locks():
+            return SHORT_WAIT_MS
+        if self._leader_count() <= 1:
+            return self.settings.max_wait_ms
+        if not self._is_idle():
+            return SHORT_WAIT_MS
+        return self.settings.max_wait_ms if self._leader_count() <= self._demand else TURN_WAIT_MS
 
     def may_renew(self) -> bool:
         """Return False if the program seems to be stuck, so that other members get its buffered records."""
@@ -172,8 +181,11 @@ class ShareFetcher:
         uncovered = self._demand - len(self.buffer) - sum(session.quota for session in self._sessions.values())
         for node_id, session in list(self._sessions.items()):
             if uncovered > 0 and session.can_fetch:
-                without_quota = sum(1 for other in self._sessions.values() if other.partitions and not other.quota)
-                session.quota = ceil(uncovered / without_quota)
+                # An idle member waits at all leaders. A busy one keeps no quota for those that have just had nothing.
+                askable = [other for other in self._sessions.values() if other.partitions and not other.quota]
+                if not self._is_idle():
+                    askable = [other for other in askable if other.can_fetch]
+                session.quota = ceil(uncovered / len(askable))
                 session.wake.set()
                 uncovered -= session.quota
                 self._sessions[node_id] = self._sessions.pop(node_id)
@@ -185,6 +197,7 @@ class ShareFetcher:
         else:
             self._deliver_unwrapped(records)
         self._demand = 0
+        self._worked_at = asyncio.get_running_loop().time()
         self.notify()
 
     def report(self, error: KafkaError) -> None:
@@ -213,6 +226,12 @@ class ShareFetcher:
             for topic_id, number in partitions
             if (topic := self.cluster.topic_by_id(topic_id)) is not None
         ]
+
+    def _holds_locks(self) -> bool:
+        return any(session.ledger.holds_locks for session in self._sessions.values())
+
+    def _is_idle(self) -> bool:
+        return asyncio.get_running_loop().time() - self._worked_at > IDLE_SECONDS
 
     def _leader_count(self) -> int:
         return sum(1 for session in self._sessions.values() if session.partitions)

@@ -30,8 +30,12 @@ CLOSE_EPOCH: Final = -1
 EPOCH_MAX: Final = 2**31 - 1
 RECORD_LIMIT_MODE: Final = 1
 SHORT_WAIT_MS: Final = 10
+TURN_WAIT_MS: Final = 100
+"""How long an idle member waits at each leader, if it wants too few records to ask all of them at once."""
 EMPTY_BACKOFF_SECONDS: Final = (0.002, 0.1)
 """The first and the longest pause after a short fetch without records."""
+EARLY_ANSWER_SECONDS: Final = 0.08
+"""A fetch that has waited longer needs no pause."""
 RENEWAL_CHECKS: Final = 4
 """The checks within the duration of a lock. A lock is renewed between a quarter and half of it."""
 
@@ -43,7 +47,7 @@ class SessionOwner(Protocol):
     settings: ShareSettings
     record_limit: bool
 
-    def may_long_poll(self) -> bool: ...
+    def fetch_wait_ms(self) -> int: ...
     def may_renew(self) -> bool: ...
     def distribute_demand(self) -> None: ...
     def deliver(self, records: Iterable[tuple[Lock, ShareRecord]]) -> None: ...
@@ -158,9 +162,7 @@ class ShareSession:
         peer = await self._connection()
         request = fetch_request(owner.settings, wanted, self._in_session, acks)
         request.max_records = request.batch_size = self.quota
-        request.max_wait_ms = owner.settings.max_wait_ms
-        if acks or not owner.may_long_poll():
-            request.max_wait_ms = min(request.max_wait_ms, SHORT_WAIT_MS)
+        request.max_wait_ms = min(owner.settings.max_wait_ms, SHORT_WAIT_MS if acks else owner.fetch_wait_ms())
         if owner.record_limit and peer.version_of(ApiKey.SHARE_FETCH) >= RENEW_VERSION:
             request.share_acquire_mode = RECORD_LIMIT_MODE
         sent_at = self._loop.time()
@@ -176,7 +178,7 @@ class ShareSession:
         now = self._loop.time()
         if any(result.acquired_records for result in results.values()):
             self._empty_backoff.reset()
-        elif now - sent_at < max(EMPTY_BACKOFF_SECONDS):
+        elif now - sent_at < EARLY_ANSWER_SECONDS:
             self._paused_until = now + self._empty_backoff.next_seconds()
         if not any(result.error_code for result in results.values()):
             self._logged.clear()

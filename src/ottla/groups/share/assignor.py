@@ -1,14 +1,14 @@
 """The ``simple`` assignor of share groups, in which several members can have the same partition.
 
-Topics with the same subscribers form a pool. In a pool of P partitions and M members, every partition has ceil(M / P)
-members, and the numbers of partitions of any two members differ by at most one. So no member is idle. Members keep
-their partitions where these two rules allow it.
+Every member gets every partition of its topics, so that a burst on one partition reaches all of them. Each pair of a
+member and a partition costs its broker time in every fetch, so beyond ``PAIRS_MAX`` the partitions get fewer members.
+Each still has the same number of them, and no member is idle.
 
-Example: three members and two partitions give ``a: 0, 1``, ``b: 1`` and ``c: 0``.
+Members keep no state for a partition, so an assignment does not depend on the one before.
 """
 
-from collections import deque
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping
+from itertools import cycle, islice
 from math import ceil
 from typing import Final
 
@@ -18,6 +18,8 @@ from ottla.groups.share.commands import PartitionId
 from ottla.model import Uuid
 
 ASSIGNOR_NAME: Final = "simple"
+PAIRS_MAX: Final = 4096
+"""For the topics that have the same subscribers, unless these need more to cover all partitions and members."""
 
 
 def assign(members: Mapping[str, MemberSpec], assignable: Assignment) -> TargetAssignments:
@@ -31,10 +33,12 @@ def assign(members: Mapping[str, MemberSpec], assignable: Assignment) -> TargetA
 
     targets: dict[str, list[PartitionId]] = {member_id: [] for member_id in member_ids}
     for subscribers, partitions in pools.items():
-        least_loaded_first = sorted(subscribers, key=lambda member_id: len(targets[member_id]))
-        previous = {member_id: members[member_id].target for member_id in least_loaded_first}
-        for member_id, held in _assign_pool(previous, partitions).items():
-            targets[member_id] += held
+        fewest = ceil(len(subscribers) / len(partitions))
+        sharing = min(len(subscribers), max(fewest, PAIRS_MAX // len(partitions)))
+        turns = cycle(subscribers)
+        for partition in partitions:
+            for member_id in islice(turns, sharing):
+                targets[member_id].append(partition)
     return {member_id: by_topic(held) for member_id, held in targets.items()}
 
 
@@ -47,39 +51,3 @@ def by_topic(partitions: Iterable[PartitionId]) -> Assignment:
 
 def partitions_of(assignment: Assignment) -> Iterator[PartitionId]:
     return (PartitionId(topic_id, index) for topic_id, indexes in assignment.items() for index in indexes)
-
-
-def _assign_pool(previous: Mapping[str, Assignment], partitions: Sequence[PartitionId]) -> dict[str, list[PartitionId]]:
-    sharing = ceil(len(previous) / len(partitions))
-    quota, extras = divmod(sharing * len(partitions), len(previous))
-    vacancies = dict.fromkeys(partitions, sharing)
-
-    held: dict[str, list[PartitionId]] = {}
-    for member_id, target in previous.items():
-        kept = [partition for partition in partitions_of(target) if vacancies.get(partition)]
-        limit = quota
-        if extras and len(kept) > quota:
-            extras -= 1
-            limit += 1
-        held[member_id] = kept[:limit]
-        for partition in held[member_id]:
-            vacancies[partition] -= 1
-
-    # Dealing one partition to each member in turn spreads every topic over the members.
-    vacant = deque(partition for turn in range(sharing) for partition in partitions if vacancies[partition] > turn)
-    for count in range(quota + 1):
-        for own in held.values():
-            if vacant and len(own) == count:
-                _give(vacant.popleft(), own, held.values())
-    return held
-
-
-def _give(partition: PartitionId, own: list[PartitionId], all_held: Iterable[list[PartitionId]]) -> None:
-    """Add a partition to ``own``. If it is there already, trade it with a member that does not have it."""
-    # Partitions are shared only if members outnumber them, and a member then has at most one before its last turn.
-    if own == [partition]:
-        other = next(held for held in all_held if partition not in held)
-        own.append(other.pop())
-        other.append(partition)
-    else:
-        own.append(partition)

@@ -116,10 +116,7 @@ class Rebalance:
         group = self._group
         subscriptions = dict.fromkeys(member.topics for member in self._members.values())
         topic_ids = {names: frozenset(topics_by_id(self._topics, names)) for names in subscriptions}
-        specs = {
-            member_id: MemberSpec(topics=topic_ids[member.topics], target=group.targets.get(member_id, {}))
-            for member_id, member in self._members.items()
-        }
+        specs = {member_id: MemberSpec(topics=topic_ids[member.topics]) for member_id, member in self._members.items()}
         targets = assign(specs, assignable)
         for member_id, target in targets.items():
             if target != group.targets.get(member_id):

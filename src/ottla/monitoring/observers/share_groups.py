@@ -4,15 +4,20 @@ Only Ottla's brokers tell for how long a queue has stalled, and what it has give
 records that were deleted while the group was behind.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from ottla.client._internal import ClusterSnapshot, GroupSnapshot
+from ottla.model import TopicPartition
+from ottla.model.counts import count_text
 from ottla.monitoring.jobs import Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
-from ottla.monitoring.observers.deleted_offsets import REASON, Gaps, known_gaps, log_name
-from ottla.wire.share_losses import NO_LOSSES
+from ottla.monitoring.observers.deleted_offsets import REASON, Gaps, current_gaps, known_gaps, log_name
+from ottla.wire.share_losses import NO_LOSSES, ShareLosses
 
 KIND: Final = "share-group"
+DESCRIBED_SECONDS: Final = 10.0
+"""`group describe` mentions a shorter wait than the health check does."""
 
 
 async def observe(cluster: ObservedCluster) -> list[JobStatus]:
@@ -26,6 +31,7 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
             name=name,
             state="paused" if group.members == 0 else "running",
             stall=stall_of(group) if group.members else None,
+            slowest=slowest_of(group),
             warnings=tuple(sorted(set(group.dead_letter_errors.values()))),
             drops=drops_of(snapshot, name, gaps[name], cluster.now_ms),
         )
@@ -33,22 +39,65 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     ]
 
 
+def describe_troubles(name: str, group: GroupSnapshot, log_starts: Mapping[TopicPartition, int]) -> list[str]:
+    """Return what `group describe` says about a group's stall and its losses, even the acknowledged ones."""
+    troubles = sorted(set(group.dead_letter_errors.values()))
+    stall = stall_of(group)
+    slowest = slowest_of(group)
+    if stall is not None and stall.has_lasted(DESCRIBED_SECONDS):
+        troubles.append(f"no progress for {stall.seconds:,.0f} s: {stall.reason}")
+    elif slowest is not None and slowest.has_lasted(DESCRIBED_SECONDS):
+        troubles.append(slowest.reason)
+    snapshot = ClusterSnapshot(brokers={}, topics=(), start_offsets=dict(log_starts), groups={name: group})
+    if (drops := drops_of(snapshot, name, current_gaps(snapshot, name), now_ms=0)) is not None:
+        dropped = f"it has dropped {count_text(drops.count, 'record')} ({drops.reasons})"
+        troubles.append(f"{dropped}: {drops.last}" if drops.last else dropped)
+    return troubles
+
+
 def stall_of(group: GroupSnapshot) -> Stall | None:
     """Return the stall of the longest blocked partition, or else that of the whole group."""
-    if not group.waits:
+    waits = group.waits
+    if blocked := [partition for partition, wait in waits.items() if wait.is_blocked]:
+        partition = max(blocked, key=lambda partition: waits[partition].waited_ms)
+        cause = group.dead_letter_errors.get(partition) or (
+            f"{partition} has share.partition.max.record.locks records locked, and its members complete none"
+        )
+        return Stall(cause, waits[partition].waited_ms / 1000)
+    if all(wait.is_working for wait in waits.values()):
         return None
-    blocked = {partition: wait for partition, wait in group.waits.items() if wait.is_blocked}
-    if not blocked:
-        # Members take turns between their partitions, so one of them may wait for long while the group works.
-        seconds = min(wait.waited_ms for wait in group.waits.values()) / 1000
-        cause = next(iter(group.dead_letter_errors.values()), "its members complete no record, although records wait")
-        return Stall(cause, seconds)
-    partition = max(blocked, key=lambda partition: blocked[partition].waited_ms)
-    cause = group.dead_letter_errors.get(partition) or (
-        f"offset {group.offsets.get(partition)} of {partition} is not complete, and no record more than "
-        "share.partition.max.record.locks after it is delivered"
+    cause = next(iter(group.dead_letter_errors.values()), "its members complete no record, although records wait")
+    if (slowest := slowest_of(group)) is not None:
+        cause += f"; they hold {count_text(sum(group.in_flight.values()), 'record')}, and {slowest.reason}"
+    # Members take turns between their partitions, so one of them may wait for long while the group works.
+    return Stall(cause, min(wait.waited_ms for wait in waits.values()) / 1000)
+
+
+def slowest_of(group: GroupSnapshot) -> Stall | None:
+    """Return the record that a member has held for the longest time."""
+    held = [(wait.held_ms, partition, wait.held_offset) for partition, wait in group.waits.items() if wait.held_ms]
+    if not held:
+        return None
+    held_ms, partition, offset = max(held)
+    reason = (
+        f"offset {offset} of {partition} has been locked for {held_ms // 1000:,} s, as a job that is long, hangs or "
+        f"keeps failing ({_print_command(partition, offset)} prints it)"
     )
-    return Stall(cause, blocked[partition].waited_ms / 1000)
+    return Stall(reason, held_ms / 1000)
+
+
+def given_up_text(losses: Mapping[TopicPartition, ShareLosses]) -> str | None:
+    """Name the latest records that were given up without a dead letter, in the partition of the last one first."""
+    named = [partition for partition, own in losses.items() if own.offsets]
+    if not named:
+        return None
+    named.sort(key=lambda partition: losses[partition].given_up_ms, reverse=True)
+    *_, last = losses[named[0]].offsets
+    text = f"offset {last} of {named[0]} was given up ({_print_command(named[0], last)} prints it)"
+    earlier = {partition: losses[partition].offsets for partition in named}
+    earlier[named[0]] = earlier[named[0]][:-1]
+    places = [f"{', '.join(map(str, offsets))} of {partition}" for partition, offsets in earlier.items() if offsets]
+    return f"{text}, and before it {'; '.join(places)}" if places else text
 
 
 def drops_of(snapshot: ClusterSnapshot, name: str, gaps: Gaps, now_ms: int) -> Drops | None:
@@ -74,4 +123,15 @@ def drops_of(snapshot: ClusterSnapshot, name: str, gaps: Gaps, now_ms: int) -> D
     # The time of a deletion is not known, so it must not be taken for that of the last record that was given up.
     last_ms = max((own.given_up_ms for own in losses), default=0) or None
     age_seconds = None if last_ms is None or deleted else max(0, now_ms - last_ms) / 1000
-    return Drops(by_reason=by_reason, age_seconds=age_seconds, last_ms=last_ms, end_offset=end_offset)
+    last = given_up_text(group.losses) or _deleted_text(group.losses)
+    return Drops(by_reason=by_reason, age_seconds=age_seconds, last=last, last_ms=last_ms, end_offset=end_offset)
+
+
+def _deleted_text(losses: Mapping[TopicPartition, ShareLosses]) -> str | None:
+    places = [f"{own.deleted_until} of {partition}" for partition, own in losses.items() if own.deleted]
+    return f"the deleted records were before offset {', '.join(places)}" if places else None
+
+
+def _print_command(partition: TopicPartition, offset: int) -> str:
+    """Return a command that also prints the headers, in which a stored retry names its original."""
+    return f"`ottla consume {partition.topic} -p {partition.partition} -o {offset}:{offset + 1} -f json`"

@@ -22,13 +22,18 @@ _LAST_OFFSET: Final = attrgetter("last_offset")
 def combine(stored: tuple[StateBatch, ...], added: Sequence[StateBatch], start_offset: int) -> tuple[StateBatch, ...]:
     """Return the fewest sorted, disjoint batches that describe the offsets from ``start_offset`` on.
 
-    ``stored`` has that form already, so only the part of it that ``added`` overlaps or adjoins is examined.
+    ``stored`` has that form already, so only the batches that ``added`` overlaps or adjoins are examined.
     """
     added = [batch for batch in added if batch.last_offset >= max(start_offset, batch.first_offset)]
-    if added:
-        low = bisect_left(stored, min(map(_FIRST_OFFSET, added)) - 1, key=_LAST_OFFSET)
-        high = bisect_right(stored, max(map(_LAST_OFFSET, added)) + 1, key=_FIRST_OFFSET)
-        stored = (*stored[:low], *_flatten([*stored[low:high], *added]), *stored[high:])
+    if added and not stored:
+        stored = tuple(_flatten(added))
+    elif added:
+        merged = list(stored)
+        for batch in added:
+            low = bisect_left(merged, batch.first_offset - 1, key=_LAST_OFFSET)
+            high = bisect_right(merged, batch.last_offset + 1, key=_FIRST_OFFSET)
+            merged[low:high] = _flatten([*merged[low:high], batch])
+        stored = tuple(merged)
     stored = stored[bisect_left(stored, start_offset, key=_LAST_OFFSET) :]
     if stored and stored[0].first_offset < start_offset:
         return (stored[0]._replace(first_offset=start_offset), *stored[1:])

@@ -82,8 +82,8 @@ class DeadLetterBatch(Struct, kw_only=True):
     def after_refusal(self, error: KafkaError) -> list[Self]:
         """Return the batches to send instead of this one, which the topic has refused. Empty if none can help.
 
-        A job that fails is often one that schema validation refuses too. Waiting for it would stop the partition
-        permanently, so the batch is halved until that record is found, and its dead letter is sent without the copy.
+        A job that fails is often one that schema validation refuses too. It would wait permanently, so the batch is
+        halved until that record is found, and its dead letter is sent without the copy.
         """
         letters = self.letters
         if error.code not in _REFUSALS or all(letter.copy is None for letter in letters):

@@ -4,7 +4,8 @@
                           -> AVAILABLE                released, lock expired, or session closed
                           -> [ARCHIVING ->] ARCHIVED  rejected, or released at the delivery limit
 
-A record is ARCHIVING until the group's dead-letter topic has it.
+A record is ARCHIVING until the group's dead-letter topic has it. The ledger forgets a record that is ACKNOWLEDGED or
+ARCHIVED (``window``).
 
 A change takes effect at once and is never rolled back. ``take_update`` returns the changes for the share coordinator,
 and an acknowledgement may be confirmed only when they are committed. The start offset, and the stored delivery count
@@ -12,24 +13,16 @@ and state of an offset, only grow. So an update may be repeated, or arrive after
 (docs/design/coordinators.md#share-partition-leaders).
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from typing import NamedTuple
 
 from ottla.config.groups.share import ShareGroupConfig
 from ottla.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
 from ottla.shares.delivery.batches import BatchCursor
 from ottla.shares.delivery.selection import Demand, Selection, available_ranges, select
-from ottla.shares.delivery.window import (
-    ACKNOWLEDGED,
-    ACQUIRED,
-    ARCHIVED,
-    ARCHIVING,
-    AVAILABLE,
-    COMPLETE,
-    Range,
-    Window,
-)
-from ottla.shares.state import DeliveryState, ShareState, StateUpdate
+from ottla.shares.delivery.sessions import SessionEnd
+from ottla.shares.delivery.window import ACQUIRED, ARCHIVED, ARCHIVING, AVAILABLE, Range, Window, stored_complete
+from ottla.shares.state import COMPLETE_COUNT_MAX, DeliveryState, ShareState, StateBatch, StateUpdate
 from ottla.wire.errors import ErrorCode, KafkaError
 
 
@@ -40,6 +33,12 @@ class Undeliverable(NamedTuple):
     end: int
     delivery_count: int
     is_rejected: bool
+
+
+class HeldRecord(NamedTuple):
+    offset: int
+    acquired_ms: int
+    is_renewed: bool
 
 
 class _Digest(NamedTuple):
@@ -58,7 +57,10 @@ class ShareLedger:
         self.config = config
         self.is_dirty = False
         """True if there are changes for ``take_update``."""
+        self._changes: list[StateBatch] | None = []
+        """None if the next update must have the whole state."""
         self._exhausted_count = 0
+        self._dropped: list[Undeliverable] = []
         self._losses = state.losses
         self._state_epoch = state.state_epoch
         self._leader_epoch = leader_epoch
@@ -70,16 +72,30 @@ class ShareLedger:
                 # Apache Kafka stores this state, but not its cause.
                 part.is_rejected = not is_exhausted
             elif part.state is AVAILABLE and is_exhausted and config.dead_letter_topic:
-                part.state = ARCHIVING
-        self._window.drop_complete()
+                self._window.change(part, ARCHIVING, part.delivery_count)
 
     @property
     def start_offset(self) -> int:
         return self._window.start
 
     def count(self, state: DeliveryState) -> int:
-        """Return the number of in-flight offsets that have ``state``."""
-        return self._window.count(state)
+        """Return the number of offsets in a state that is not complete."""
+        return self._window.counts[state]
+
+    def backlog(self, end_offset: int) -> int:
+        """Return the number of offsets below ``end_offset`` that are locked, or wait for a member."""
+        window = self._window
+        return window.counts[ACQUIRED] + window.counts[AVAILABLE] + max(0, end_offset - window.end)
+
+    def longest_held(self) -> HeldRecord | None:
+        """Return the record whose lock is the oldest. A renewal does not make it younger."""
+        part = min(self._window.having(ACQUIRED), key=lambda part: part.acquired_ms, default=None)
+        return None if part is None else HeldRecord(part.first, part.acquired_ms, part.is_renewed)
+
+    def take_dropped(self) -> list[Undeliverable]:
+        """Return the records that were given up without a dead letter since the last call."""
+        dropped, self._dropped = self._dropped, []
+        return dropped
 
     def take_exhausted_count(self) -> int:
         """Return the number of records that have reached the delivery limit since the last call."""
@@ -99,8 +115,9 @@ class ShareLedger:
         selection = select(window, batches, demand, self.config)
         for first_offset, last_offset, delivery_count in selection.acquired:
             (part,) = window.isolate(first_offset, last_offset + 1)
-            part.state = ACQUIRED
-            part.delivery_count = delivery_count
+            window.change(part, ACQUIRED, delivery_count)
+            part.acquired_ms = now_ms
+            part.is_renewed = False
             part.member_id = demand.member_id
             part.lock_deadline_ms = now_ms + self.config.lock_duration_ms
             if delivery_count == 1:
@@ -114,92 +131,77 @@ class ShareLedger:
         for acknowledgement in acknowledgements:
             self._check(member_id, acknowledgement)
         for first, end, kind in acknowledgements:
+            if kind in (AcknowledgeType.ACCEPT, AcknowledgeType.GAP):
+                self._complete(first, end)
+                continue
             for part in self._window.isolate(first, end):
-                match kind:
-                    case AcknowledgeType.ACCEPT:
-                        self._change(part, ACKNOWLEDGED)
-                    case AcknowledgeType.RELEASE:
-                        self._release(part)
-                    case AcknowledgeType.REJECT:
-                        part.is_rejected = True
-                        self._give_up(part)
-                    case AcknowledgeType.GAP:
-                        self._change(part, ARCHIVED)
-                    case AcknowledgeType.RENEW:
-                        part.lock_deadline_ms = now_ms + self.config.lock_duration_ms
-        self._window.drop_complete()
+                if kind is AcknowledgeType.RENEW:
+                    part.is_renewed = True
+                    part.lock_deadline_ms = now_ms + self.config.lock_duration_ms
+                elif kind is AcknowledgeType.RELEASE:
+                    self._release(part, counts=True)
+                else:
+                    part.is_rejected = True
+                    self._give_up(part)
 
-    def release_member(self, member_id: str, *, counts: bool = True) -> int:
-        """Release the records of a member whose session has ended. Return their number.
-
-        Unless ``counts`` is set, this delivery does not count towards the limit, as when the leader changes.
-        """
-        held = [part for part in self._locked() if part.member_id == member_id]
-        if not counts:
-            for part in held:
-                part.delivery_count -= 1
-        return self._release_all(held)
+    def release_member(self, member_id: str, cause: SessionEnd, now_ms: int) -> int:
+        """Release the records of a member whose session has ended. Return their number."""
+        held = [part for part in self._window.having(ACQUIRED) if part.member_id == member_id]
+        for part in held:
+            counts = self._count_return(part, now_ms) if cause is SessionEnd.CLOSED else cause is SessionEnd.LOST
+            self._release(part, counts=counts)
+        return _size(held)
 
     def next_deadline(self) -> int | None:
         """Return the time at which the first lock expires."""
-        return min((part.lock_deadline_ms for part in self._locked()), default=None)
+        return min((part.lock_deadline_ms for part in self._window.having(ACQUIRED)), default=None)
 
-    def expire_locks(self, now_ms: int) -> int:
-        """Release the records whose locks have expired. Return their number."""
-        return self._release_all(part for part in self._locked() if part.lock_deadline_ms <= now_ms)
+    def expire_locks(self, now_ms: int, *, counts: bool = True) -> int:
+        """Release the records whose locks have expired, and return their number. ``counts``: as a delivery."""
+        expired = [part for part in self._window.having(ACQUIRED) if part.lock_deadline_ms <= now_ms]
+        for part in expired:
+            self._release(part, counts=counts)
+        return _size(expired)
 
     def undeliverable(self) -> list[Undeliverable]:
         """Return the offsets that wait for the dead-letter topic. Call ``archive`` when it has them."""
-        return [
-            Undeliverable(part.first, part.end, part.delivery_count, part.is_rejected)
-            for part in self._window.ranges
-            if part.state is ARCHIVING
-        ]
+        return [_undeliverable(part) for part in self._window.having(ARCHIVING)]
 
     def archive(self, first: int, end: int) -> None:
         """End the delivery of the offsets ``[first, end)``."""
-        for part in self._window.isolate(first, end):
+        for part in self._complete(first, end):
             if part.state is ARCHIVING:
                 self._count_given_up(part)
-            self._change(part, ARCHIVED)
-        self._window.drop_complete()
 
     def follow_log_start(self, log_start_offset: int) -> None:
         """Forget the offsets that were deleted from the log, whatever their state."""
         if log_start_offset > self._window.start:
-            parts = self._window.isolate(self._window.start, log_start_offset)
-            if unfinished := [part for part in parts if part.state not in COMPLETE]:
-                deleted = self._losses.deleted + sum(part.end - part.first for part in unfinished)
-                self._losses = self._losses._replace(deleted=deleted, deleted_until=log_start_offset)
-            self._window.drop_below(log_start_offset)
-            self._window.drop_complete()
-            self.is_dirty = True
+            deleted = self._losses.deleted + _size(self._complete(self._window.start, log_start_offset))
+            self._losses = self._losses._replace(deleted=deleted, deleted_until=log_start_offset)
 
     # -- the stored state --------------------------------------------------------------------------------------------
 
     def take_update(self) -> StateUpdate:
         """Return the changes since the last call. If their write fails, call ``mark_unstored``."""
         window = self._window
-        window.merge_complete()
-        changed = [part for part in window.ranges if part.is_dirty]
-        for part in changed:
-            part.is_dirty = False
+        start_offset = window.start
+        changes = window.stored() if self._changes is None else self._changes
+        self._changes = []
         self.is_dirty = False
         self._stored = _digest(window)
         return StateUpdate(
             state_epoch=self._state_epoch,
             leader_epoch=self._leader_epoch,
-            start_offset=window.start,
-            delivery_complete_count=self._stored.complete_count,
-            batches=tuple(part.stored() for part in changed),
+            start_offset=start_offset,
+            delivery_complete_count=min(window.complete_count, COMPLETE_COUNT_MAX),
+            batches=tuple(batch for batch in changes if batch.last_offset >= start_offset),
             losses=self._losses,
         )
 
     def mark_unstored(self) -> None:
         """Include the whole state in the next update."""
         self.is_dirty = True
-        for part in self._window.ranges:
-            part.is_dirty = part.state in COMPLETE or part.stored().delivery_count > 0
+        self._changes = None
 
     def continues(self, state: ShareState) -> bool:
         """Return True if ``state`` is the result of the updates so far, and False if it has been reset.
@@ -215,53 +217,71 @@ class ShareLedger:
         if end > self._window.end:
             code = ErrorCode.INVALID_REQUEST if self._window.ranges else ErrorCode.INVALID_RECORD_STATE
             raise KafkaError(code, f"Offset {end - 1} has not been acquired from this leader.")
+        offset = max(first, self._window.start)
+        if kind is AcknowledgeType.RENEW and offset < end and not self.config.renew_enabled:
+            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "The group has share.renew.acknowledge.enable=false.")
         for part in self._window.overlapping(first, end):
-            if part.state is not ACQUIRED or part.member_id != member_id:
-                raise KafkaError(
-                    ErrorCode.INVALID_RECORD_STATE, f"The member has no lock on offset {max(first, part.first)}."
-                )
-            if kind is AcknowledgeType.RENEW and not self.config.renew_enabled:
-                raise KafkaError(ErrorCode.INVALID_RECORD_STATE, "The group has share.renew.acknowledge.enable=false.")
+            if part.first > offset or part.state is not ACQUIRED or part.member_id != member_id:
+                break
+            offset = part.end
+        if offset < end:
+            raise KafkaError(ErrorCode.INVALID_RECORD_STATE, f"The member has no lock on offset {offset}.")
 
-    def _locked(self) -> list[Range]:
-        return [part for part in self._window.ranges if part.state is ACQUIRED]
+    def _count_return(self, part: Range, now_ms: int) -> bool:
+        """Return True if a clean close counts as a delivery of the member's records.
 
-    def _release_all(self, parts: Iterable[Range]) -> int:
-        count = 0
-        for part in parts:
-            self._release(part)
-            count += part.end - part.first
-        self._window.drop_complete()
-        return count
+        Usually the member has not started them. But a program also closes its consumer when a record makes it fail, and
+        that record must reach the limit in the end. So a close counts if it has happened both often and for long: in a
+        shutdown of all workers, a healthy record passes through many of them within a moment.
+        """
+        if not part.returns:
+            part.first_return_ms = now_ms
+        part.returns += 1
+        is_frequent = part.returns > self.config.delivery_count_limit
+        if is_frequent and now_ms - part.first_return_ms >= self.config.lock_duration_ms:
+            part.returns = 0
+            return True
+        return False
 
-    def _release(self, part: Range) -> None:
-        if part.delivery_count < self.config.delivery_count_limit:
-            self._change(part, AVAILABLE)
+    def _release(self, part: Range, *, counts: bool) -> None:
+        delivery_count = part.delivery_count if counts else part.delivery_count - 1
+        if delivery_count < self.config.delivery_count_limit or not counts:
+            self._window.change(part, AVAILABLE, delivery_count)
+            self._record(part.stored())
         else:
             self._exhausted_count += part.end - part.first
             self._give_up(part)
 
     def _give_up(self, part: Range) -> None:
         if self.config.dead_letter_topic:
-            self._change(part, ARCHIVING)
+            self._window.change(part, ARCHIVING, part.delivery_count)
+            self._record(part.stored())
         else:
             self._count_given_up(part)
-            self._change(part, ARCHIVED)
+            self._complete(part.first, part.end)
 
     def _count_given_up(self, part: Range) -> None:
         """Count records as they are archived. Until then the next leader would deliver them, and count them again."""
         losses = self._losses
-        count = part.end - part.first
         if self.config.dead_letter_topic:
-            self._losses = losses._replace(dead_letters=losses.dead_letters + count)
-        elif part.is_rejected:
-            self._losses = losses._replace(rejected=losses.rejected + count)
+            self._losses = losses._replace(dead_letters=losses.dead_letters + part.end - part.first)
         else:
-            self._losses = losses._replace(exhausted=losses.exhausted + count)
+            self._losses = losses.with_dropped(range(part.first, part.end), is_rejected=part.is_rejected)
+            self._dropped.append(_undeliverable(part))
 
-    def _change(self, part: Range, state: DeliveryState) -> None:
-        part.state = state
-        part.is_dirty = True
+    def _complete(self, first: int, end: int) -> list[Range]:
+        removed = self._window.remove(first, end)
+        if removed:
+            changes = self._changes
+            # A long aborted transaction is skipped batch by batch.
+            if changes and changes[-1].state is ARCHIVED and changes[-1].last_offset + 1 == first:
+                first = changes.pop().first_offset
+            self._record(stored_complete(first, end))
+        return removed
+
+    def _record(self, change: StateBatch) -> None:
+        if self._changes is not None:
+            self._changes.append(change)
         self.is_dirty = True
 
 
@@ -277,5 +297,12 @@ def truncated(state: ShareState, log_end_offset: int) -> ShareState:
 
 
 def _digest(window: Window) -> _Digest:
-    deliveries = sum((part.end - part.first) * part.delivery_count for part in window.ranges)
-    return _Digest(window.start, window.count(*COMPLETE), deliveries - window.count(ACQUIRED))
+    return _Digest(window.start, window.complete_count, window.stored_deliveries)
+
+
+def _undeliverable(part: Range) -> Undeliverable:
+    return Undeliverable(part.first, part.end, part.delivery_count, part.is_rejected)
+
+
+def _size(parts: list[Range]) -> int:
+    return sum(part.end - part.first for part in parts)

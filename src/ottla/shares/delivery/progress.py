@@ -13,25 +13,26 @@ class ProgressClock:
     """Runs from the first moment at which a backlog is seen, and starts again with each completed record."""
 
     def __init__(self) -> None:
-        self._members: set[str] = set()
+        self.members: set[str] = set()
+        """Those that fetch from the partition."""
         self._since_ms: int | None = None
 
     def record_fetch(self, member_id: str) -> None:
-        self._members.add(member_id)
+        self.members.add(member_id)
 
     def record_leave(self, member_id: str) -> None:
-        self._members.discard(member_id)
-        if not self._members:
+        self.members.discard(member_id)
+        if not self.members:
             self._since_ms = None
 
-    def record_acknowledgement(self, kinds: Collection[AcknowledgeType], *, is_blocked: bool) -> None:
-        """``is_blocked``: the limit of locks is reached. Until then, a long job that renews its lock is progress."""
-        if not _COMPLETING.isdisjoint(kinds) or (AcknowledgeType.RENEW in kinds and not is_blocked):
+    def record_acknowledgement(self, kinds: Collection[AcknowledgeType]) -> None:
+        """A renewal is no progress: a handler that hangs renews its lock, and so does a worker during an outage."""
+        if not _COMPLETING.isdisjoint(kinds):
             self._since_ms = None
 
     def observe(self, now_ms: int, *, has_backlog: bool) -> int | None:
         """Return the milliseconds without progress, or None if there is no backlog or no member."""
-        if not (has_backlog and self._members):
+        if not (has_backlog and self.members):
             self._since_ms = None
             return None
         if self._since_ms is None:

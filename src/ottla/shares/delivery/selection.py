@@ -1,7 +1,9 @@
 """Choose the offsets that one fetch acquires from a share partition. Nothing is changed here.
 
 - The lowest available offsets come first.
-- The limits on records and locks are rounded up to the end of a batch, unless the fetch is strict (KIP-1206).
+- The limit of locks counts the records that are locked or were released, however far apart they are.
+- The limits on records and locks are rounded up to the end of a batch, unless the fetch is strict (KIP-1206). The
+  member's share (``fair_share``) is never exceeded.
 - From half of the delivery limit on, each attempt has half as many records as the one before, and the last attempt has
   one. So a record that crashes its consumers reaches the limit alone.
 - Offsets without a record for the group are skipped: markers, aborted batches, and the gaps between batches.
@@ -14,11 +16,15 @@ from msgspec import Struct
 
 from ottla.config.groups.share import ShareGroupConfig
 from ottla.shares.delivery.batches import BatchCursor
-from ottla.shares.delivery.window import AVAILABLE, Range, Window
+from ottla.shares.delivery.window import ACQUIRED, ARCHIVING, AVAILABLE, Range, Window
 
 OFFSET_MAX: Final = 2**63 - 1
 SKIPS_MAX: Final = 2000
 """Bounds the time that one selection spends in a long aborted transaction."""
+SPAN_MAX: Final = 2000
+"""No range is taken that begins so many offsets after the first. The response has all the bytes between them."""
+PENDING_DEAD_LETTERS_MAX: Final = 10_000
+"""No new record is delivered while so many wait for the dead-letter topic. The stored state must fit in one record."""
 
 
 class Demand(Struct, frozen=True, kw_only=True):
@@ -29,6 +35,8 @@ class Demand(Struct, frozen=True, kw_only=True):
     batch_size: int
     """The preferred size of an acquired range."""
     is_strict: bool = False
+    share: int = OFFSET_MAX
+    """The most records that the member may get, even if that divides a batch."""
     is_first: bool = True
     """False if the fetch has records of another partition already."""
 
@@ -54,21 +62,22 @@ class Selection(Struct, kw_only=True):
 
 def available_ranges(window: Window, config: ShareGroupConfig) -> Iterator[Range]:
     """Yield the ranges that may be acquired. If the window has room, the last one is the rest of the log."""
-    for part in window.ranges:
-        if part.state is AVAILABLE:
-            yield part
-    if window.end - window.start < config.record_locks_max:
+    yield from window.having(AVAILABLE)
+    if _room(window, config) > 0:
         yield Range(window.end, OFFSET_MAX)
 
 
 def select(window: Window, batches: BatchCursor, demand: Demand, config: ShareGroupConfig) -> Selection:
     """Return the offsets for ``demand``. ``batches`` were read from the first available offset."""
     selection = Selection()
+    span_end = OFFSET_MAX
     for part in available_ranges(window, config):
-        count_max = demand.records_max
+        if part.first >= span_end:
+            break
+        span_end = min(span_end, part.first + SPAN_MAX)
+        count_max = min(demand.records_max, demand.share)
         if part.first == window.end:
-            room = config.record_locks_max - (window.end - window.start)
-            count_max = min(count_max, selection.count + room)
+            count_max = min(count_max, selection.count + _room(window, config))
         retry_size = _retry_size(part, config.delivery_count_limit)
         offset = part.first
         while offset < part.end:
@@ -82,13 +91,24 @@ def select(window: Window, batches: BatchCursor, demand: Demand, config: ShareGr
             elif wanted <= 0:
                 return selection
             elif retry_size is None:
-                offset = _take(selection, batches, part, offset, _range_size(demand, wanted), exact=demand.is_strict)
+                size = wanted if demand.is_strict else min(wanted, max(1, demand.batch_size))
+                size_max = size if demand.is_strict else demand.share - selection.count
+                offset = _take(selection, batches, part, offset, size=size, size_max=size_max)
             else:
                 if demand.is_first and not selection.acquired:
-                    _take(selection, batches, part, offset, min(wanted, retry_size), exact=True)
+                    size = min(wanted, retry_size)
+                    _take(selection, batches, part, offset, size=size, size_max=size)
                     selection.is_exclusive = True
                 return selection
     return selection
+
+
+def _room(window: Window, config: ShareGroupConfig) -> int:
+    """Return the number of new records that may be locked."""
+    counts = window.counts
+    if counts[ARCHIVING] >= PENDING_DEAD_LETTERS_MAX:
+        return 0
+    return config.record_locks_max - counts[ACQUIRED] - counts[AVAILABLE]
 
 
 def _retry_size(part: Range, delivery_count_limit: int) -> int | None:
@@ -99,17 +119,13 @@ def _retry_size(part: Range, delivery_count_limit: int) -> int | None:
     return max(1, part.first_delivery_size >> halvings) if halvings > 0 else None
 
 
-def _range_size(demand: Demand, wanted: int) -> int:
-    return wanted if demand.is_strict else min(wanted, max(1, demand.batch_size))
-
-
-def _take(selection: Selection, batches: BatchCursor, part: Range, offset: int, size: int, *, exact: bool) -> int:
-    """Add up to ``size`` offsets of ``part``, and unless ``exact`` the rest of their last batch. Return their end."""
+def _take(selection: Selection, batches: BatchCursor, part: Range, offset: int, *, size: int, size_max: int) -> int:
+    """Add ``size`` offsets of ``part``, and up to ``size_max`` the rest of their last batch. Return their end."""
     if not selection.acquired:
         selection.position = batches.position
     target = min(offset + size, part.end)
     end, selection.end_position = batches.run_to(target)
-    end = min(end, target if exact else part.end)
+    end = min(end, offset + size_max, part.end)
     selection.acquired.append(Acquired(offset, end - 1, part.delivery_count + 1))
     selection.count += end - offset
     return end

@@ -4,8 +4,10 @@ Unlike a fetch session, a share session is never evicted, because its end releas
 """
 
 from collections.abc import Iterable
+from enum import Enum, auto
 from typing import Final, NamedTuple
 
+from ottla.shares.delivery.fair_share import Pace
 from ottla.shares.state import SharePartitionKey
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -22,6 +24,17 @@ class Member(NamedTuple):
     member_id: str
 
 
+class SessionEnd(Enum):
+    """Why a session has ended, which decides if that counts as a delivery of the member's records."""
+
+    CLOSED = auto()
+    """By the member's final request."""
+    LOST = auto()
+    """By the end of its connection, as in a crash."""
+    DISMISSED = auto()
+    """By the broker, such as for its own stop."""
+
+
 def member_of(group_id: str | None, member_id: str | None) -> Member:
     """Return the sender of a request. Raises ``KafkaError(INVALID_REQUEST)``."""
     if group_id is None:
@@ -36,6 +49,7 @@ class ShareSession:
         self.member = member
         self.next_epoch = 1
         self.is_open = True
+        self.pace = Pace()
         self._partitions: dict[SharePartitionKey, None] = {}
 
     def update(

@@ -1,66 +1,44 @@
-"""The simple assignor covers every partition, leaves no member idle, is balanced, and moves few partitions."""
+"""The simple assignor gives every member every partition, or else covers all of both evenly within its bound."""
 
 from collections import Counter
-from math import ceil
 from random import Random
-
-import pytest
 
 from harness import seeds
 from ottla.groups.assignors.spec import MemberSpec
-from ottla.groups.share.assignor import assign, partitions_of
+from ottla.groups.consumer.records import Assignment
+from ottla.groups.share.assignor import PAIRS_MAX, assign, partitions_of
+from ottla.groups.share.commands import PartitionId
 from ottla.model import Uuid
 
 TOPICS = [Uuid(bytes([number] * 16)) for number in range(1, 5)]
 
 
-def reassign(subscriptions, assignable, previous):
-    members = {
-        name: MemberSpec(topics=frozenset(topics), target=previous.get(name, {}))
-        for name, topics in subscriptions.items()
-    }
-    return assign(members, assignable)
-
-
-def pairs(targets):
+def pairs_of(subscriptions: dict[str, list[Uuid]], assignable: Assignment) -> list[tuple[str, PartitionId]]:
+    targets = assign({name: MemberSpec(topics=frozenset(own)) for name, own in subscriptions.items()}, assignable)
     return [(name, partition) for name, target in targets.items() for partition in partitions_of(target)]
 
 
-def test_equal_subscriptions_are_balanced_after_any_change():
+def test_every_member_gets_all_partitions_of_its_topics() -> None:
     random = Random(seeds.seed())
-    targets = {}
-    for _ in range(500):
-        subscriptions = dict.fromkeys(random.sample("abcdefghijklmn", random.randint(1, 14)), TOPICS)
-        assignable = {topic: tuple(range(random.randint(1, 5))) for topic in TOPICS[: random.randint(1, 3)]}
-        partitions = list(partitions_of(assignable))
-        targets = reassign(subscriptions, assignable, targets)
-
-        sharing = ceil(len(subscriptions) / len(partitions))
-        assert Counter(partition for _, partition in set(pairs(targets))) == dict.fromkeys(partitions, sharing)
-        loads = [len(list(partitions_of(targets[name]))) for name in subscriptions]
-        assert min(loads) >= max(1, max(loads) - 1)
-        assert reassign(subscriptions, assignable, targets) == targets
-
-
-def test_different_subscriptions_are_covered_by_their_subscribers():
-    random = Random(seeds.seed())
-    targets = {}
-    for _ in range(200):
-        subscriptions = {name: random.sample(TOPICS, random.randint(1, 3)) for name in "abcdef"[: random.randint(1, 6)]}
-        assignable = {topic: tuple(range(random.randint(1, 5))) for topic in TOPICS}
-        targets = reassign(subscriptions, assignable, targets)
-
-        subscribed = {topic: assignable[topic] for topics in subscriptions.values() for topic in topics}
-        assert {partition for _, partition in pairs(targets)} == set(partitions_of(subscribed))
-        assert all(targets[name] and set(targets[name]) <= set(topics) for name, topics in subscriptions.items())
-        assert reassign(subscriptions, assignable, targets) == targets
+    for _ in range(30):
+        subscriptions = {
+            str(name): random.sample(TOPICS, random.randint(1, 3)) for name in range(random.randint(1, 20))
+        }
+        assignable = {topic: tuple(range(random.randint(1, 12))) for topic in TOPICS}
+        expected = [
+            (name, (topic, index))
+            for name, own in subscriptions.items()
+            for topic in own
+            for index in assignable[topic]
+        ]
+        assert sorted(pairs_of(subscriptions, assignable)) == sorted(expected)
 
 
-@pytest.mark.parametrize("partitions", [1, 2, 7, 60])
-def test_the_others_lose_no_more_partitions_than_a_new_member_gets(partitions):
-    assignable = {TOPICS[0]: tuple(range(partitions))}
-    before = {}
-    for number in range(30):
-        after = reassign(dict.fromkeys([*before, str(number)], TOPICS), assignable, before)
-        assert len(set(pairs(before)) - set(pairs(after))) <= len(after[str(number)][TOPICS[0]])
-        before = after
+def test_a_large_group_is_covered_evenly_by_a_bounded_number_of_pairs() -> None:
+    for members, partitions in [(200, 21), (1000, 7), (7, 1000), (3, 5000), (1000, 2500)]:
+        pairs = pairs_of(dict.fromkeys(map(str, range(members)), TOPICS), {TOPICS[0]: tuple(range(partitions))})
+        assert PAIRS_MAX - partitions < len(pairs) == len(set(pairs)) <= max(PAIRS_MAX, partitions)
+        loads = Counter(name for name, _ in pairs)
+        sharing = Counter(partition for _, partition in pairs)
+        assert (len(loads), len(sharing), len(set(sharing.values()))) == (members, partitions, 1)
+        assert max(loads.values()) - min(loads.values()) <= 1

@@ -15,11 +15,13 @@ from harness.share_state import StateModel
 from harness.work import lines_at_most
 from ottla.config.groups.share import ShareGroupConfig
 from ottla.records.batch import CONTROL_FLAG, LENGTH_OVERHEAD, TRANSACTIONAL_FLAG, BatchHeader
+from ottla.shares.coordinator.batches import combine
 from ottla.shares.coordinator.commands import Initialize, Read
 from ottla.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType, read_acknowledgements
 from ottla.shares.delivery.batches import BatchCursor
 from ottla.shares.delivery.ledger import ShareLedger, Undeliverable
-from ottla.shares.delivery.selection import Demand
+from ottla.shares.delivery.selection import OFFSET_MAX, PENDING_DEAD_LETTERS_MAX, SPAN_MAX, Demand
+from ottla.shares.delivery.sessions import SessionEnd
 from ottla.shares.state import DeliveryState, ShareState, StateBatch
 from ottla.wire.errors import KafkaError
 from ottla.wire.messages.share_acknowledge_request import AcknowledgementBatch
@@ -99,8 +101,10 @@ class History:
             records_max=rng.randint(1, 25),
             batch_size=rng.randint(0, 25),
             is_strict=rng.random() < 0.5,
+            share=rng.choice((OFFSET_MAX, rng.randint(1, 25))),
         )
-        room = max(0, self.config.record_locks_max - max(0, self.end - self.start))
+        locks = sum(offset.state in (AVAILABLE, ACQUIRED) for offset in self.offsets[: self.end])
+        room = max(0, self.config.record_locks_max - locks)
         candidates = [n for n in self.having(AVAILABLE) if self.offsets[n].batch is not None and (room or n < self.end)]
         selection = self.ledger.acquire(cursor(self.headers), demand, self.now)
         taken = {n: count for first, last, count in selection.acquired for n in range(first, last + 1)}
@@ -126,7 +130,8 @@ class History:
     def check_limits(self, taken, candidates, demand, room):
         """A fetch gets all that its limits allow, and beyond them at most the rest of a batch."""
         old = [number for number in candidates if number < self.end]
-        allowed = candidates[: min(demand.records_max, len(old) + room)]
+        allowed = candidates[: min(demand.records_max, demand.share, len(old) + room)]
+        assert len(taken) <= demand.share
         if all(self.offsets[number].count < self.config.delivery_count_limit / 2 for number in allowed):
             assert len(taken) >= len(allowed)
         for number in taken[len(allowed) :]:
@@ -175,11 +180,13 @@ class History:
         assert self.ledger.expire_locks(self.now) == self.release(lambda offset: offset.deadline <= self.now)
 
     def close_session(self):
-        member, counts = self.rng.choice(MEMBERS), self.rng.random() < 0.7
+        member = self.rng.choice(MEMBERS)
+        cause = self.rng.choice([SessionEnd.LOST, *SessionEnd])
         for offset in self.offsets:
-            if not counts and offset.state is ACQUIRED and offset.member == member:
+            if cause is not SessionEnd.LOST and offset.state is ACQUIRED and offset.member == member:
                 offset.count -= 1
-        released = self.ledger.release_member(member, counts=counts)
+        # The time stands still, so no clean close counts.
+        released = self.ledger.release_member(member, cause, 0)
         assert released == self.release(lambda offset: offset.member == member)
 
     def write_dead_letters(self):
@@ -204,8 +211,9 @@ class History:
         assert self.coordinator.complete_count == len(self.confirmed) - self.start
         for number in range(self.start, self.end):
             offset = self.offsets[number]
-            expected = offset.count - (offset.state is ACQUIRED), offset.state if offset.is_complete else AVAILABLE
-            assert self.coordinator.offsets.get(number, (0, AVAILABLE)) == expected
+            count, state = self.coordinator.offsets.get(number, (0, AVAILABLE))
+            assert state is (ARCHIVED if offset.is_complete else AVAILABLE)
+            assert offset.is_complete or count == offset.count - (offset.state is ACQUIRED)
         assert self.ledger.continues(self.coordinator.run(Read(leader_epoch=self.leader_epoch)))
 
     def time_out(self):
@@ -273,12 +281,85 @@ def test_records_that_crash_their_consumer_take_no_other_record_with_them(limit)
         offsets = {offset for first, last, _ in acquired for offset in range(first, last + 1)}
         deliveries.update(offsets)
         if offsets & poison:
-            ledger.release_member("a")
+            ledger.release_member("a", SessionEnd.LOST, 0)
         else:
             ledger.acknowledge("a", [Acknowledgement(first, last + 1, ACCEPT) for first, last, _ in acquired], 0)
             accepted |= offsets
     assert accepted == set(range(200)) - poison
     assert {deliveries[offset] for offset in poison} == {limit}
+
+
+def deliver(ledger: ShareLedger, *batches: BatchHeader, now_ms: int = 0) -> list[tuple[int, int, int]]:
+    demand = Demand(member_id="a", records_max=100_000, batch_size=100_000)
+    return list(ledger.acquire(cursor(batches), demand, now_ms).acquired)
+
+
+@pytest.mark.parametrize("held_count", [1, 300])
+def test_state_and_work_stay_bounded_while_millions_complete_behind_held_records(held_count: int) -> None:
+    rng = Random(seeds.seed())
+    ledger = new_ledger()
+    stored: tuple[StateBatch, ...] = ()
+    size = 20_000
+    for first in range(0, 400 * size, size):
+        # The first record of a batch may stay locked. The others end in every way, and a marker follows them.
+        last = first + size - 2
+        second = first + 1 if first < held_count * size else first
+        middle = rng.randrange(first + 2, last - 1)
+        kinds = [(second, middle, ACCEPT), (middle, last, REJECT), (last, last + 1, RELEASE)]
+        with lines_at_most(1500):
+            assert deliver(ledger, header(first, size - 1), header(last + 1, 1, "marker")) == [(first, last, 1)]
+            ledger.acknowledge("a", [Acknowledgement(*kind) for kind in kinds], 0)
+            update = ledger.take_update()
+            stored = combine(stored, update.batches, update.start_offset)
+        assert deliver(ledger, header(first, size - 1)) == [(last, last, 2)]
+        ledger.acknowledge("a", [Acknowledgement(last, last + 1, ACCEPT)], 0)
+    update = ledger.take_update()
+    stored = combine(stored, update.batches, update.start_offset)
+    assert (len(stored), update.delivery_complete_count) == (held_count, 400 * size - held_count)
+    assert ledger.continues(ShareState(state_epoch=1, start_offset=0, batches=stored))
+    successor = new_ledger(*stored)
+    assert (successor.next_offset(), successor.count(AVAILABLE)) == (0, held_count)
+
+
+def test_the_complete_count_fits_its_field() -> None:
+    ledger = new_ledger(StateBatch(1, 2**32, ACKNOWLEDGED, 1))
+    assert ledger.take_update().delivery_complete_count == 2**31 - 1
+
+
+def test_a_response_does_not_have_the_bytes_between_distant_records() -> None:
+    ledger = new_ledger(StateBatch(1, SPAN_MAX, ACKNOWLEDGED, 1))
+    log = [header(0, 1), header(1, SPAN_MAX), header(SPAN_MAX + 1, 1)]
+    assert [deliver(ledger, *log), deliver(ledger, *log)] == [[(0, 0, 1)], [(SPAN_MAX + 1, SPAN_MAX + 1, 1)]]
+
+
+def test_dead_letters_that_wait_take_no_locks_but_have_a_bound() -> None:
+    ledger = new_ledger(dead_letter_topic="dlq.jobs", record_locks_max=100)
+    while (first := ledger.next_offset()) is not None:
+        deliver(ledger, header(first, 1000))
+        ledger.acknowledge("a", [Acknowledgement(first, first + 1000, REJECT)], 0)
+    assert ledger.count(ARCHIVING) == PENDING_DEAD_LETTERS_MAX
+    ledger.archive(0, 1)
+    assert ledger.next_offset() == PENDING_DEAD_LETTERS_MAX
+
+
+@pytest.mark.parametrize(
+    ("cause", "closes", "pause_ms", "is_given_up"),
+    [
+        pytest.param(SessionEnd.CLOSED, 200, 10, False, id="all workers stop"),
+        pytest.param(SessionEnd.CLOSED, 20, 3_600_000, False, id="deployments"),
+        pytest.param(SessionEnd.CLOSED, 200, 1000, True, id="a program closes its consumer whenever it fails"),
+        pytest.param(SessionEnd.DISMISSED, 200, 60_000, False, id="broker restarts"),
+        pytest.param(SessionEnd.LOST, 5, 10, True, id="crashes"),
+    ],
+)
+def test_the_ends_of_sessions_give_up_only_a_record_that_may_have_caused_them(
+    cause: SessionEnd, closes: int, pause_ms: int, is_given_up: bool
+) -> None:
+    ledger = new_ledger()
+    for number in range(closes):
+        deliver(ledger, header(0, 1))
+        ledger.release_member("a", cause, number * pause_ms)
+    assert ledger.take_update().losses.offsets == ((0,) if is_given_up else ())
 
 
 def test_the_dead_letters_that_apache_kafka_left_pending_are_resumed():

@@ -15,19 +15,11 @@ def waiting_clock() -> ProgressClock:
 
 
 @pytest.mark.parametrize(
-    ("kind", "is_blocked", "waited_ms"),
-    [
-        (AcknowledgeType.ACCEPT, False, 0),
-        (AcknowledgeType.RELEASE, False, 4000),
-        (AcknowledgeType.RENEW, False, 0),
-        (AcknowledgeType.RENEW, True, 4000),
-    ],
+    ("kind", "waited_ms"), [(AcknowledgeType.ACCEPT, 0), (AcknowledgeType.RELEASE, 4000), (AcknowledgeType.RENEW, 4000)]
 )
-def test_a_long_job_is_progress_until_it_blocks_the_others(
-    kind: AcknowledgeType, is_blocked: bool, waited_ms: int
-) -> None:
+def test_only_a_completed_record_is_progress(kind: AcknowledgeType, waited_ms: int) -> None:
     clock = waiting_clock()
-    clock.record_acknowledgement({kind}, is_blocked=is_blocked)
+    clock.record_acknowledgement({kind})
     assert clock.observe(5000, has_backlog=True) == waited_ms
 
 

@@ -1,7 +1,7 @@
 """Move the undeliverable records of one share partition to the group's dead-letter topic (KIP-1191).
 
-A record is archived only after that topic has acknowledged its dead letter. While the topic fails, the record holds the
-start offset back, rejections are answered with the cause, clients can ask for it, and the write is retried.
+A record is archived only after that topic has acknowledged its dead letter. While the topic fails, the record waits
+without a lock, rejections are answered with the cause, clients can ask for it, and the write is retried.
 """
 
 import asyncio
@@ -64,6 +64,11 @@ class Archiver:
 
     def when_archived(self, ledger: ShareLedger, resolve: Resolve) -> None:
         """Call ``resolve`` when the undeliverable records so far are stored as archived, or with an error."""
+        if self.error is not None:
+            # The member can send nothing else meanwhile, so waiting for the next attempt would slow its other records.
+            refusal = KafkaError(ErrorCode.UNKNOWN_SERVER_ERROR, self.error)
+            self._stored.when_stored(lambda error: resolve(error or refusal))
+            return
         self._rejections.append((ledger, resolve))
         self.start()
 

@@ -5,15 +5,16 @@ Records are acquired only in the call that answers the fetch, so no lock runs do
 
 import asyncio
 from collections.abc import Callable, Iterator
+from math import ceil
 from typing import Final, TypeAlias
 
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.broker.replicas.timeouts import Timeouts
+from ottla.broker.shares.delivery.parts import DeliveryParts
 from ottla.broker.shares.delivery.share_partition import Delivery, SharePartition
 from ottla.net.deferred import Deferred
-from ottla.shares.delivery.selection import Demand
+from ottla.shares.delivery.selection import OFFSET_MAX, Demand
 from ottla.shares.delivery.sessions import ShareSession
 from ottla.shares.state import SharePartitionKey
 from ottla.wire.errors import KafkaError
@@ -41,7 +42,7 @@ class ShareFetch:
         session: ShareSession,
         limits: ShareFetchLimits,
         find: Callable[[SharePartitionKey], SharePartition],
-        timeouts: Timeouts,
+        parts: DeliveryParts,
     ) -> None:
         """``find`` raises ``KafkaError`` for a partition that the member may not read here. It is called for each
         attempt, so that a revoked permission also applies to a waiting fetch."""
@@ -49,7 +50,8 @@ class ShareFetch:
         self._session = session
         self._limits = limits
         self._find = find
-        self._timeouts = timeouts
+        self._timeouts = parts.timeouts
+        self._now_ms = parts.lock_time_ms
         self._has_begun = False
         self._fetched: Fetched = {}
         self._watched: list[SharePartition] = []
@@ -126,19 +128,39 @@ class ShareFetch:
             return True  # The acquisition reports the error.
 
     def _acquire(self) -> None:
-        demand, max_bytes = self._limits.demand, self._limits.max_bytes
-        for key in self._session.partitions():
+        session = self._session
+        partitions = self._readable()
+        now_ms = self._now_ms()
+        share = sum(partition.share_of(session.member.member_id) for partition in partitions)
+        share = max(1, min(share, OFFSET_MAX), session.pace.quick_count(now_ms))
+        demand = replace(self._limits.demand, share=ceil(share))
+        max_bytes = self._limits.max_bytes
+        for partition in partitions:
             try:
-                delivery = self._find(key).acquire(demand, max_bytes)
+                delivery = partition.acquire(demand, max_bytes)
             except KafkaError as error:
-                # The frames of the traceback refer to this object, which would be a reference cycle.
-                self._fetched[key] = error.with_traceback(None)
+                self._refuse(partition.key, error)
                 continue
             if delivery is None:
                 continue
-            self._fetched[key] = delivery
-            self._session.record_served(key)
-            demand = replace(demand, records_max=demand.records_max - delivery.selection.count, is_first=False)
+            self._fetched[partition.key] = delivery
+            session.record_served(partition.key)
+            session.pace.record_delivery(now_ms)
+            count = delivery.selection.count
+            demand = replace(demand, records_max=demand.records_max - count, share=demand.share - count, is_first=False)
             max_bytes -= len(delivery.records)
-            if demand.records_max <= 0 or max_bytes <= 0 or delivery.selection.is_exclusive:
+            if min(demand.records_max, demand.share, max_bytes) <= 0 or delivery.selection.is_exclusive:
                 break
+
+    def _readable(self) -> list[SharePartition]:
+        partitions = []
+        for key in self._session.partitions():
+            try:
+                partitions.append(self._find(key))
+            except KafkaError as error:
+                self._refuse(key, error)
+        return partitions
+
+    def _refuse(self, key: SharePartitionKey, error: KafkaError) -> None:
+        # The frames of the traceback refer to this object, which would be a reference cycle.
+        self._fetched[key] = error.with_traceback(None)

@@ -7,6 +7,7 @@ from msgspec import Struct, field
 from ottla.broker.replicas.fetch import ReadRemote
 from ottla.broker.replicas.timeouts import Timeouts
 from ottla.broker.shares.delivery.dead_letter_topics import DeadLetterTopics
+from ottla.broker.shares.delivery.drop_log import DropLog
 from ottla.broker.shares.service import Shares
 from ottla.shares.delivery.acknowledgements import AcknowledgeType
 
@@ -30,6 +31,7 @@ class DeliveryParts:
         self.remote: ReadRemote | None = None if self.node.tiered is None else self.node.tiered.fetches.read
         self.timeouts = Timeouts()
         self.counters = DeliveryCounters()
+        self.drop_log = DropLog()
 
     def lock_time_ms(self) -> int:
         """Return the time for acquisition locks, which a jump of the wall clock must not expire."""

@@ -3,7 +3,7 @@
 A session ends with its final request, or with the connection that opened it. Both release the member's records.
 """
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import TypeAlias
@@ -20,8 +20,8 @@ from ottla.metadata.image import ClusterImage
 from ottla.net.connection import Connection
 from ottla.net.deferred import Deferred, all_of
 from ottla.runtime.metrics import Exposition
-from ottla.shares.delivery.acknowledgements import AcknowledgementBatch, read_acknowledgements
-from ottla.shares.delivery.sessions import Member, ShareSession, ShareSessions, member_of
+from ottla.shares.delivery.acknowledgements import AcknowledgementBatch, AcknowledgeType, read_acknowledgements
+from ottla.shares.delivery.sessions import Member, SessionEnd, ShareSession, ShareSessions, member_of
 from ottla.shares.state import DeliveryState, SharePartitionKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.in_flight import DeliveryWait
@@ -62,6 +62,7 @@ class ShareDelivery:
 
     def close(self) -> None:
         self.partitions.close()
+        self._parts.drop_log.close()
 
     # -- sessions ----------------------------------------------------------------------------------------------------
 
@@ -81,13 +82,16 @@ class ShareDelivery:
         return session
 
     def update_session(
-        self, session: ShareSession, requested: Iterable[SharePartitionKey], forgotten: Iterable[SharePartitionKey]
+        self, session: ShareSession, requested: Iterable[SharePartitionKey], forgotten: Collection[SharePartitionKey]
     ) -> None:
         """Change the partitions of a session. Raises ``KafkaError``."""
         for key in session.update(requested, forgotten):
             # The group may have been empty until now, and only an empty group can be reset or deleted.
             if (led := self.partitions.get(key)) is not None:
                 led.stored.check()
+        for key in forgotten:
+            if (led := self.partitions.get(key)) is not None:
+                led.forget_member(session.member.member_id)
 
     def load(self, session: ShareSession, may_read: MayRead) -> None:
         """Begin to load the session's partitions, which fixes their start offsets. A later fetch reports errors."""
@@ -95,15 +99,14 @@ class ShareDelivery:
             with suppress(KafkaError):
                 self.partitions.require(key, may_read).stored.refresh()
 
-    def close_session(self, session: ShareSession, *, counts: bool = True) -> None:
-        """End a session and release its records. ``counts``: their deliveries count towards the limit."""
+    def close_session(self, session: ShareSession, cause: SessionEnd = SessionEnd.CLOSED) -> None:
+        """End a session and release its records."""
         self._end(session)
         for led in self.partitions.of_group(session.member.group_id):
-            led.release_member(session.member.member_id, counts=counts)
+            led.release_member(session.member.member_id, cause)
 
     def _disconnected(self, session: ShareSession, connection: Connection) -> None:
-        # A restart of the broker must not archive the records that are in their last attempt.
-        self.close_session(session, counts=not connection.has_hung_up)
+        self.close_session(session, SessionEnd.DISMISSED if connection.has_hung_up else SessionEnd.LOST)
 
     def _end(self, session: ShareSession) -> None:
         self.sessions.close(session)
@@ -116,7 +119,7 @@ class ShareDelivery:
 
     def acknowledge(
         self,
-        member: Member,
+        session: ShareSession,
         batches: Mapping[SharePartitionKey, Sequence[AcknowledgementBatch]],
         may_read: MayRead,
         *,
@@ -131,7 +134,9 @@ class ShareDelivery:
                 acknowledgements = read_acknowledgements(own, may_renew=may_renew)
                 led = self.partitions.require(key, may_read)
                 if acknowledgements:
-                    led.acknowledge(member.member_id, acknowledgements, outcome.set)
+                    led.acknowledge(session.member.member_id, acknowledgements, outcome.set)
+                    count = sum(end - first for first, end, kind in acknowledgements if kind != AcknowledgeType.RENEW)
+                    session.pace.record_acknowledged(count, self._parts.lock_time_ms())
                 else:
                     outcome.set(None)
             except KafkaError as error:
@@ -143,7 +148,7 @@ class ShareDelivery:
         if session in self._fetches:
             self._fetches[session].answer()
         find = partial(self.partitions.require, may_read=may_read)
-        fetch = self._fetches[session] = ShareFetch(session, limits, find, self._parts.timeouts)
+        fetch = self._fetches[session] = ShareFetch(session, limits, find, self._parts)
         result = fetch.result.map(partial(self._fetched, session))
         fetch.start()
         return result

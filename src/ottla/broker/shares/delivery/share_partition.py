@@ -6,7 +6,7 @@ fetch, however many wait.
 
 import asyncio
 from collections.abc import Sequence
-from typing import NamedTuple, Protocol
+from typing import Final, NamedTuple, Protocol
 
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LAST_STABLE, Isolation
 from ottla.broker.replicas.partition import Partition
@@ -18,14 +18,19 @@ from ottla.config.groups.share import ShareGroupConfig
 from ottla.runtime.futures import Resolve
 from ottla.runtime.logging import get_logger
 from ottla.shares.delivery.acknowledgements import Acknowledgement, AcknowledgeType
+from ottla.shares.delivery.fair_share import equal_share
 from ottla.shares.delivery.ledger import ShareLedger
 from ottla.shares.delivery.progress import ProgressClock, may_be_long_job
 from ottla.shares.delivery.selection import Demand, Selection
+from ottla.shares.delivery.sessions import SessionEnd
 from ottla.shares.state import DeliveryState, SharePartitionKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.in_flight import DeliveryWait
 
 log = get_logger(__name__)
+
+FROZEN_SECONDS: Final = 1.0
+"""A timer that is so late shows that the broker could not have read a renewal."""
 
 
 class Delivery(NamedTuple):
@@ -88,10 +93,17 @@ class SharePartition:
         if waited_ms is None:
             return None
         is_blocked = ledger.next_offset() is None
-        has_locks = ledger.count(DeliveryState.ACQUIRED) > 0
-        if has_locks and not is_blocked and may_be_long_job(waited_ms, self._config.lock_duration_ms):
-            waited_ms = 0
-        return DeliveryWait(waited_ms, is_blocked=is_blocked)
+        held = ledger.longest_held()
+        if held is None:
+            return DeliveryWait(waited_ms, is_blocked)
+        now_ms = self._parts.lock_time_ms()
+        duration_ms = self._config.lock_duration_ms
+        held_ms = now_ms - held.acquired_ms
+        if may_be_long_job(waited_ms, duration_ms) and may_be_long_job(held_ms, duration_ms):
+            return DeliveryWait(waited_ms, is_blocked=False, is_working=True)
+        has_waiting = ledger.backlog(self._end_offset) > ledger.count(DeliveryState.ACQUIRED)
+        is_working = held.is_renewed and not has_waiting
+        return DeliveryWait(waited_ms, is_blocked and has_waiting, is_working, held.offset, held_ms)
 
     def set_config(self, config: ShareGroupConfig) -> None:
         self._config = config
@@ -116,9 +128,16 @@ class SharePartition:
         offset = self._next_offset()
         return 0 if offset is None else self._reader.visible_bytes(offset, enough, self._isolation)
 
+    def share_of(self, member_id: str) -> float:
+        """Count a member among those that fetch from this partition, and return its share of the records."""
+        self._progress.record_fetch(member_id)
+        ledger = self.stored.ledger
+        if ledger is None:
+            return 0
+        return equal_share(ledger.backlog(self._end_offset), self._config.record_locks_max, len(self._progress.members))
+
     def acquire(self, demand: Demand, max_bytes: int) -> Delivery | None:
         """Lock records for a member, if any are available now. Raises ``KafkaError``."""
-        self._progress.record_fetch(demand.member_id)
         offset, ledger = self._next_offset(), self.stored.ledger
         if offset is None or ledger is None:
             return None
@@ -152,8 +171,7 @@ class SharePartition:
         for first, end, kind in acknowledgements:
             self._parts.counters.acknowledged[kind] += end - first
             kinds.add(kind)
-        is_blocked = AcknowledgeType.RENEW in kinds and ledger.next_offset() is None
-        self._progress.record_acknowledgement(kinds, is_blocked=is_blocked)
+        self._progress.record_acknowledgement(kinds)
         self._observe_progress(ledger)
         self._changed()
         if kinds == {AcknowledgeType.RENEW}:
@@ -163,9 +181,14 @@ class SharePartition:
         else:
             self.stored.when_stored(resolve)
 
-    def release_member(self, member_id: str, *, counts: bool) -> None:
+    def forget_member(self, member_id: str) -> None:
+        """Record that a member no longer fetches from this partition. It keeps its locks."""
         self._progress.record_leave(member_id)
-        if self.stored.ledger is not None and self.stored.ledger.release_member(member_id, counts=counts):
+
+    def release_member(self, member_id: str, cause: SessionEnd) -> None:
+        self.forget_member(member_id)
+        ledger = self.stored.ledger
+        if ledger is not None and ledger.release_member(member_id, cause, self._parts.lock_time_ms()):
             self._changed()
 
     # -- waiting fetches ---------------------------------------------------------------------------------------------
@@ -192,7 +215,7 @@ class SharePartition:
         try:
             for fetch in tuple(self._waiting):
                 offset = self._next_offset()
-                if offset is None or offset >= self.partition.upper_bound(self._isolation):
+                if offset is None or offset >= self._end_offset:
                     break
                 fetch.attempt()
         except KafkaError as error:
@@ -208,8 +231,12 @@ class SharePartition:
     def _isolation(self) -> Isolation:
         return LAST_STABLE if self._config.read_committed else HIGH_WATERMARK
 
+    @property
+    def _end_offset(self) -> int:
+        return self.partition.upper_bound(self._isolation)
+
     def _observe_progress(self, ledger: ShareLedger) -> int | None:
-        has_backlog = ledger.start_offset < self.partition.upper_bound(self._isolation)
+        has_backlog = ledger.start_offset < self._end_offset
         return self._progress.observe(self._parts.lock_time_ms(), has_backlog=has_backlog)
 
     def _next_offset(self) -> int | None:
@@ -243,6 +270,8 @@ class SharePartition:
         self.stored.store()
         if (ledger := self.stored.ledger) is not None:
             self._parts.counters.exhausted += ledger.take_exhausted_count()
+            if dropped := ledger.take_dropped():
+                self._parts.drop_log.add(self.key.group_id, self.partition.topic_partition, dropped)
             if ledger.count(DeliveryState.ARCHIVING):
                 self._archiver.start()
         self.on_changed()
@@ -254,9 +283,12 @@ class SharePartition:
             self._lock_timer = self._turn.loop.call_later(max(1, delay_ms) / 1000, self._expire_locks)
 
     def _expire_locks(self) -> None:
+        assert self._lock_timer is not None
+        was_frozen = self._turn.loop.time() - self._lock_timer.when() > FROZEN_SECONDS
         self._lock_timer = None
         if (ledger := self.stored.ledger) is not None:
-            self._parts.counters.expired_locks += ledger.expire_locks(self._parts.lock_time_ms())
+            could_renew = not (was_frozen or self.partition.is_self_fenced)
+            self._parts.counters.expired_locks += ledger.expire_locks(self._parts.lock_time_ms(), counts=could_renew)
             self._changed()
             self._watch_locks(ledger)
 

@@ -40,8 +40,8 @@ async def test_a_client_above_its_byte_rate_acknowledges_but_acquires_nothing(tm
         first, second = await queue.member(), await queue.member()
         await second.fetch(max_records=1)
         await queue.admin.alter_quotas({(("client-id", None),): {"consumer_byte_rate": 10}})
-        assert await first.fetch() == [(1, 400, 1)]
+        assert await first.fetch() == [(1, 201, 1)]
         assert first.response.throttle_time_ms > 0
         assert await second.fetch((0, 0, ACCEPT)) == []
         assert second.response.throttle_time_ms > 0
-        assert queue.metric("locked_records") == 400
+        assert queue.metric("locked_records") == 201

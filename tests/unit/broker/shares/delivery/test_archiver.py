@@ -1,5 +1,6 @@
 """Dead-letter topics: their records, their failures, and one that another broker leads."""
 
+import re
 from pathlib import Path
 from random import Random
 
@@ -72,6 +73,7 @@ async def test_a_rejection_says_why_it_is_not_confirmed_and_its_record_waits_for
         with pytest.raises(KafkaError, match=f"{DEAD} cannot be written: it does not exist"):
             await member.acknowledge((0, 0, REJECT))
         await queue.admin.create_topic(DEAD)
+        await eventually(lambda: "does not have" in queue.led.dead_letter_error)
         with pytest.raises(KafkaError, match=r"does not have errors\.deadletterqueue\.group\.enable"):
             await member.acknowledge((1, 1, REJECT))
         await member.acknowledge((2, 2, ACCEPT))
@@ -81,6 +83,38 @@ async def test_a_rejection_says_why_it_is_not_confirmed_and_its_record_waits_for
         await queue.admin.alter_configs({ConfigResource("topic", DEAD): ENABLED})
         await queue.wait_stored(3)
         assert [letter.value for letter in letters(queue.leader)] == [value_of(0), value_of(1)]
+
+
+async def test_records_are_delivered_while_more_dead_letters_wait_than_can_be_locked(tmp_path: Path) -> None:
+    async with work_queue(tmp_path, {**COPIES, "share.partition.max.record.locks": "100"}) as queue:
+        await queue.produce(100, 100, 100)
+        member = await queue.member()
+        for first in (0, 100, 200):
+            assert await member.fetch() == [(first, first + 99, 1)]
+            with pytest.raises(KafkaError, match="cannot be written"):
+                await member.acknowledge((first, first + 59, REJECT), (first + 60, first + 99, ACCEPT))
+        assert await queue.stored() == (0, 120)
+        await queue.admin.create_topic(DEAD, config=ENABLED)
+        await queue.wait_stored(300)
+        assert len(letters(queue.leader)) == 180
+
+
+async def test_without_a_topic_the_log_and_the_stored_state_name_the_records(
+    tmp_path: Path, caplog: pytest.LogCaptureFixture
+) -> None:
+    async with work_queue(tmp_path, {"share.delivery.count.limit": "2"}) as queue:
+        await queue.produce(41)
+        member = await queue.member()
+        await member.fetch()
+        for offset in range(0, 40, 2):
+            await member.acknowledge((offset, offset, REJECT), (offset + 1, offset + 1, ACCEPT))
+        await member.fetch((40, 40, RELEASE))
+        await member.acknowledge((40, 40, RELEASE))
+        await queue.restart()
+        assert (await queue.persister.read_summary(queue.key)).losses.offsets == tuple(range(22, 41, 2))
+    lines = re.findall(rf"given up records.* topic={TOPIC} partition=0 offsets=(\S+) .*cause=(.*)", caplog.text)
+    assert sorted(int(offset) for offsets, _ in lines for offset in offsets.split(",")) == list(range(0, 41, 2))
+    assert [offsets for offsets, cause in lines if "delivery limit" in cause] == ["40"]
 
 
 async def test_removing_the_setting_archives_the_waiting_records(tmp_path):

@@ -2,6 +2,7 @@
 
 import asyncio
 import time
+from pathlib import Path
 
 import pytest
 
@@ -96,11 +97,40 @@ async def test_a_fetch_at_the_limit_of_locks_continues_after_an_acknowledgement_
         first, second = await queue.member(), await queue.member()
         assert await first.fetch() == [(0, 99, 1)]
         fetch = await queue.waiting(second)
-        await first.acknowledge((0, 99, ACCEPT))
-        assert await fetch == [(100, 199, 1)]
-        fetch = await queue.waiting(first)
-        await queue.configure({"share.partition.max.record.locks": "200"})
-        assert await fetch == [(200, 299, 1)]
+        # Only the locks count, not the distance from the first of them.
+        await first.acknowledge((1, 10, ACCEPT), (11, 99, RENEW), is_renew_ack=True)
+        assert await fetch == [(100, 149, 1)]
+        fetch = await queue.waiting(await queue.member())
+        await queue.configure({"share.partition.max.record.locks": "210"})
+        assert await fetch == [(150, 219, 1)]
+
+
+@pytest.mark.parametrize(("batches", "each"), [([(0, 60)], 10), ([(0, 3), (1, 3)], 1), ([(1, 1000)], 20)])
+async def test_a_burst_is_divided_among_the_members(tmp_path: Path, batches: list[tuple[int, int]], each: int) -> None:
+    async with work_queue(tmp_path, {"share.partition.max.record.locks": "120"}, partitions=2) as queue:
+        members = [await queue.member() for _ in range(6)]
+        for member in members:
+            await member.fetch(partitions=range(2), max_wait_ms=0)
+        led = list(queue.leader._shares.delivery.partitions)
+        await eventually(lambda: all(own.stored.checked() for own in led))
+        for partition, size in batches:
+            append(queue, partition, size)
+        await eventually(lambda: sum(own.partition.high_watermark for own in led) == sum(dict(batches).values()))
+        for member in members:
+            assert sum(last - first + 1 for first, last, _ in await member.fetch()) == each
+
+
+async def test_a_lock_that_expires_while_the_leader_is_cut_off_costs_no_delivery(tmp_path: Path) -> None:
+    async with work_queue(tmp_path) as queue:
+        await queue.produce(1)
+        member = await queue.member()
+        await member.fetch()
+        await queue.configure({"share.record.lock.duration.ms": "1000"})
+        await member.acknowledge((0, 0, RENEW), is_renew_ack=True)
+        queue.led.partition.set_self_fenced(True)
+        await eventually(lambda: queue.metric("locked_records") == 0)
+        queue.led.partition.set_self_fenced(False)
+        assert await member.fetch() == [(0, 0, 1)]
 
 
 async def test_a_lock_expires_by_the_duration_at_its_last_renewal(tmp_path):
@@ -132,7 +162,7 @@ async def test_a_disconnect_releases_the_records_and_the_session_and_ends_the_wa
         assert await fetch == [(0, 4, 2)]
         await other.acknowledge((0, 1, ACCEPT), share_session_epoch=-1)
         assert queue.metric("sessions") == 0
-        assert await third.fetch() == [(2, 4, 3)]
+        assert await third.fetch() == [(2, 4, 2)]
 
 
 async def test_the_end_of_a_replaced_connection_does_not_close_the_new_session(tmp_path):

@@ -105,7 +105,8 @@ async def test_the_cached_state_does_not_outlive_a_reset(tmp_path, monkeypatch, 
             queue.led.stored._trusted_until -= stored_ledger.TRUST_SECONDS
         else:
             member = await queue.member()
-        assert await member.fetch() == [(0, 4, 1)]
+        # A second member gets half of the records.
+        assert await member.fetch() == [(0, 4 if same_session else 2, 1)]
 
 
 async def test_an_acknowledgement_from_before_a_reset_is_refused(tmp_path):
