@@ -5,9 +5,10 @@ from __future__ import annotations
 import asyncio
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from random import Random
-from typing import Any
+from types import SimpleNamespace
+from typing import Any, cast
 
 import pytest
 
@@ -31,6 +32,8 @@ from ottla.client import (
 from ottla.client._dead_letters.lock import ProgressLock, locked
 from ottla.client._dead_letters.progress import Progress
 from ottla.client._internal import Cluster
+from ottla.client._share.dead_letters import DeadLetters
+from ottla.client._share.ledger import AckType
 
 Run = Callable[[Awaitable[Any]], Any]
 Handler = Callable[[ShareRecord], Awaitable[None]]
@@ -267,6 +270,19 @@ def test_the_argument_also_keeps_the_jobs_that_other_consumers_reject(bootstrap:
             result = await admin.redrive_dead_letters(queue.group, [f"dlq.{queue.topic}:0:1"])
             assert result.count == 0
             assert f"audit.{queue.group} also reads" in str(result.skipped)
+
+    run(main())
+
+
+def test_a_job_whose_lock_is_lost_in_an_outage_is_left_to_its_next_delivery(run: Run) -> None:
+    queue = SimpleNamespace(group_id="workers", topics=("jobs",))
+    job: ConsumerRecord[bytes, bytes] = ConsumerRecord("jobs", 0, 0, 0, None, b"job")
+
+    async def main() -> None:
+        with closing(Cluster(f"127.0.0.1:{free_port()}")) as down:
+            letters = DeadLetters(down, cast("Any", queue), "dlq.jobs")
+            is_lost = iter([False, True]).__next__
+            assert await letters.give_up(job, attempts=1, error=None, is_lost=is_lost) is AckType.RELEASE
 
     run(main())
 

@@ -26,16 +26,12 @@ class ShareLosses(NamedTuple):
     dead_letters: int = 0
     """Rejected or exhausted, and written to the dead-letter topic. They are not part of those two counts."""
     given_up_ms: int = 0
-    """When the coordinator stored the last of the above."""
+    """When the coordinator stored the last rejected or exhausted record."""
     deleted: int = 0
     deleted_until: int = 0
     """The offset after the last record that was deleted from the log before it was complete."""
     offsets: tuple[int, ...] = ()
     """Those of the latest rejected and exhausted records, the oldest first."""
-
-    @property
-    def given_up(self) -> int:
-        return self.rejected + self.exhausted + self.dead_letters
 
     def with_dropped(self, offsets: range, *, is_rejected: bool) -> "ShareLosses":
         """Return the losses after these records were given up without a dead letter."""
@@ -48,7 +44,9 @@ class ShareLosses(NamedTuple):
         """Return the counts after a leader's report, which may be a repeated or a late one."""
         later = max(self, reported, key=lambda losses: losses.rejected + losses.exhausted)
         merged = ShareLosses._make(map(max, self, reported))._replace(offsets=later.offsets)
-        return merged._replace(given_up_ms=now_ms) if merged.given_up > self.given_up else merged
+        # A dead letter has its own time, and must not renew an acknowledged warning about these records.
+        has_dropped = merged.rejected + merged.exhausted > self.rejected + self.exhausted
+        return merged._replace(given_up_ms=now_ms) if has_dropped else merged
 
 
 NO_LOSSES: Final = ShareLosses()

@@ -5,6 +5,7 @@ With ``dead_letter_topic``, a job is rejected only if the broker then keeps it u
 """
 
 import asyncio
+from collections.abc import Callable
 from contextlib import suppress
 from math import inf
 from typing import Final, NamedTuple
@@ -66,11 +67,19 @@ class DeadLetters:
             await topics.register(self._cluster, group_id, self._topic)
 
     async def give_up(
-        self, job: ConsumerRecord[bytes, bytes], *, attempts: int, error: BaseException | None
+        self,
+        job: ConsumerRecord[bytes, bytes],
+        *,
+        attempts: int,
+        error: BaseException | None,
+        is_lost: Callable[[], bool],
     ) -> AckType:
-        """Write the dead letter of a job, and return the acknowledgement to send. This waits for an outage to end."""
+        """Write the dead letter of a job, and return the acknowledgement to send.
+
+        This waits for an outage to end, unless the job's lock ``is_lost``: its next delivery would write another.
+        """
         failures = 0
-        while True:
+        while not (failures and is_lost()):
             try:
                 destination = await self._destination()
                 if destination is None:
@@ -93,6 +102,7 @@ class DeadLetters:
                 self._last_problem = ""
                 self._log(job, attempts, error, f"its dead letter is in {destination.topic}")
                 return AckType.ACCEPT
+        return AckType.RELEASE
 
     async def close(self) -> None:
         producer, self._producer = self._producer, None

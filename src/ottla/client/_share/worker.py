@@ -347,9 +347,10 @@ class Worker:
         if error is None:
             error = RuntimeError(f"the job has crashed its worker: its lock was lost {job.crashes} times")
         attempts = job.attempts + job.crashes
-        self._fetcher.acknowledge(
-            job.lock, await self._dead_letters.give_up(job.record, attempts=attempts, error=error)
+        outcome = await self._dead_letters.give_up(
+            job.record, attempts=attempts, error=error, is_lost=lambda: self._fetcher.is_lost(job.lock)
         )
+        self._fetcher.acknowledge(job.lock, outcome)
 
     def _handover_ended(self, task: asyncio.Task[None]) -> None:
         self._handovers.remove(task)
