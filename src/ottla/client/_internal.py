@@ -36,8 +36,7 @@ _MODULES: Final = {
     "ottla.client._dead_letters.letters": ("DeadLetterId",),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.groups": ("GroupSnapshot",),
-    "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot"),
-    "ottla.client._probe.shares": ("share_group_snapshot",),
+    "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot", "share_group_snapshot"),
     "ottla.client._probe.timestamps": ("Position",),
     "ottla.client._producer.partitioner": ("PartitionerName", "partition_function", "partitions_for_keys"),
     "ottla.client._security.oidc": ("ClientCredentials",),
@@ -72,8 +71,7 @@ if TYPE_CHECKING:
     from ottla.client._dead_letters.letters import DeadLetterId
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.groups import GroupSnapshot
-    from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot
-    from ottla.client._probe.shares import share_group_snapshot
+    from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot, share_group_snapshot
     from ottla.client._probe.timestamps import Position
     from ottla.client._producer.partitioner import PartitionerName, partition_function, partitions_for_keys
     from ottla.client._security.oidc import ClientCredentials

@@ -15,7 +15,7 @@ from ottla.client._admin.admin import Admin
 from ottla.client._admin.routing import by_topic
 from ottla.client._cluster.cluster import BrokerAddress, TopicMetadata
 from ottla.client._probe.groups import GroupSnapshot, coordinated_groups
-from ottla.client._probe.shares import read_backlogs, read_in_flight
+from ottla.client._probe.shares import read_backlogs, read_in_flight, read_share_group
 from ottla.client._probe.timestamps import Position, TimestampReader
 from ottla.model import TopicPartition, Uuid
 from ottla.net.peer import Peer
@@ -159,6 +159,11 @@ class ClusterProbe:
                     snapshot.unresponsive.add(node_id)
 
         await asyncio.gather(*map(ask_broker, subjects.keys() - snapshot.unresponsive))
+
+
+async def share_group_snapshot(admin: Admin, name: str, members: int) -> GroupSnapshot:
+    """Return the progress of one share group, without a snapshot of the whole cluster. Raises ``KafkaError``."""
+    return await read_share_group(admin._cluster, name, members)  # noqa: SLF001 - not part of the public interface
 
 
 async def _read_groups(snapshot: ClusterSnapshot, peer: Peer, share_groups: list[str]) -> None:

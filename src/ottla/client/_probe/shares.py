@@ -4,9 +4,9 @@ from collections.abc import Mapping, Sequence
 
 from msgspec.structs import replace
 
-from ottla.client._admin.admin import Admin
 from ottla.client._admin.groups import ask_coordinator
 from ottla.client._admin.in_flight import all_leader_tags, leader_tags
+from ottla.client._cluster.cluster import Cluster
 from ottla.client._probe.groups import GROUPS_PER_REQUEST, GroupSnapshot
 from ottla.model import TopicPartition
 from ottla.net.peer import Peer
@@ -21,9 +21,8 @@ from ottla.wire.messages.describe_share_group_offsets_response import DescribeSh
 from ottla.wire.share_losses import ASK_LOSSES, NO_LOSSES, decode_losses
 
 
-async def share_group_snapshot(admin: Admin, name: str, members: int) -> GroupSnapshot:
-    """Return the progress of one share group, without a snapshot of the whole cluster. Raises ``KafkaError``."""
-    cluster = admin._cluster  # noqa: SLF001 - not part of the public interface
+async def read_share_group(cluster: Cluster, name: str, members: int) -> GroupSnapshot:
+    """Return the progress of one share group. Raises ``KafkaError``."""
     answer = await ask_coordinator(
         cluster, name, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, _request([name]), lambda answer: answer.groups[0].error_code
     )
