@@ -21,6 +21,8 @@ from ottla.storage.disk import UnsyncedDisk
 STEPS = 7
 SMALL = {"offsets.topic.num.partitions": "1", "transaction.state.log.num.partitions": "1"}
 SOAK_CASES = int(os.environ.get("OTTLA_MOMENT_CASES", "10"))
+TRIMMED_BEFORE_FIRST_COPY = 51
+"""The seed of a history in which a partition is created, written and trimmed between two restore points."""
 
 
 async def no_sample() -> None:
@@ -60,7 +62,7 @@ async def check_history(bootstrap: str, home: Path, seed: int) -> None:
 @pytest.mark.parametrize(
     ("node_class", "seed"),
     [
-        *((OttlaNode, seed) for seed in range(2)),
+        *((OttlaNode, seed) for seed in (0, 1, TRIMMED_BEFORE_FIRST_COPY)),
         *(pytest.param(OttlaNode, seed + 2, marks=pytest.mark.soak) for seed in seeds.several(SOAK_CASES)),
         *(pytest.param(ApacheNode, seed, marks=pytest.mark.soak) for seed in seeds.several(2)),
     ],

@@ -144,7 +144,8 @@ class _Chooser:
             PartitionState(log_id=next(self._unused_log_ids), start_offset=0, cut_offset=0, end_offset=0)
             for _ in range(len(topic.partitions), count)
         ]
-        return replace(topic, partitions=(*topic.partitions[:count], *missing))
+        copied = map(_without_later_trim, topic.partitions[:count], after.end_offsets)
+        return replace(topic, partitions=(*copied, *missing))
 
     def _used_partitions(self, topic: TopicState) -> list[int]:
         if topic.topic_id != self._id_of_candidate(topic.name):
@@ -192,6 +193,13 @@ class _Chooser:
                 self.deviations[Cause.NOT_COPIED].add(name)
             if after.start > max(start, state.start_offset) and not is_repartition:
                 self.deviations[Cause.LOG_START].add(name)
+
+
+def _without_later_trim(state: PartitionState, later_end_offset: int) -> PartitionState:
+    """Return a partition at offset 0 if it got its first record after the moment, and lost it before any copy."""
+    if later_end_offset == 0 and state.start_offset > 0:
+        return replace(state, start_offset=0, cut_offset=0, end_offset=0)
+    return state
 
 
 def _is_hidden(topic: str, point: Point) -> bool:
