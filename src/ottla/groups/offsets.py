@@ -199,11 +199,11 @@ class OffsetTable:
 
 
 def _to_row(topics: _Topics) -> Row:
-    return tuple(
+    return [
         (topic, partition, log_offset, committed[:-1], bytes(committed.topic_id))
         for topic, partitions in topics.items()
         for partition, (committed, log_offset) in partitions.items()
-    )
+    ]
 
 
 def _from_row(_group_id: str, row: Row) -> _Topics:

@@ -12,7 +12,8 @@ and a key with a row that counts is not in ``objects``.
 import marshal
 import zlib
 from bisect import bisect_right
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from functools import lru_cache
 from operator import attrgetter
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 
@@ -21,11 +22,13 @@ from msgspec import Struct
 KeyT = TypeVar("KeyT", int, str)
 ValueT = TypeVar("ValueT")
 
-Row: TypeAlias = tuple[Any, ...]
+Row: TypeAlias = Sequence[Any]
 """The fields of a value: None, booleans, numbers, strings, bytes and their containers, but no subclass of these."""
 
 PAGE_ROWS_MAX: Final = 128
-"""Larger pages compress better, and take longer to read: this size takes about 0.1 ms."""
+"""Larger pages compress better, and take longer to read: this size takes less than 0.1 ms."""
+PAGES_CACHED: Final = 4
+"""In the whole process. A scan of groups looks into a page of each of their tables."""
 _MARSHAL_VERSION: Final = 2
 """The last version without references between objects, which hinder the compression."""
 _RAW_DEFLATE: Final = -13
@@ -48,7 +51,7 @@ class PackedDict(Generic[KeyT, ValueT]):
     packed, and return a copy of it. A reference to a value must not be kept across ``pack``.
     """
 
-    __slots__ = ("_from_row", "_last_read", "_outdated", "_pages", "_to_row", "objects")
+    __slots__ = ("_from_row", "_outdated", "_pages", "_to_row", "objects")
 
     def __init__(self, to_row: Callable[[ValueT], Row], from_row: Callable[[KeyT, Row], ValueT]) -> None:
         self._to_row = to_row
@@ -58,7 +61,6 @@ class PackedDict(Generic[KeyT, ValueT]):
         self._pages: list[_Page] = []
         self._outdated: dict[KeyT, None] = {}
         """The keys of rows that were unpacked, replaced or deleted. The next ``pack`` removes these rows."""
-        self._last_read: tuple[_Page, dict[KeyT, Row]] | None = None
 
     def __len__(self) -> int:
         return len(self.objects) + sum(page.size for page in self._pages) - len(self._outdated)
@@ -84,14 +86,14 @@ class PackedDict(Generic[KeyT, ValueT]):
     def get(self, key: KeyT) -> ValueT | None:
         value = self.objects.get(key)
         if value is None and self._pages and (row := self._row(key)) is not None:
-            value = self.objects[key] = self._from_row(key, row)
+            value = self.objects[key] = self._from_row(key, _decode(row))
             self._outdated[key] = None
         return value
 
     def peek(self, key: KeyT) -> ValueT | None:
         value = self.objects.get(key)
         if value is None and (row := self._row(key)) is not None:
-            return self._from_row(key, row)
+            return self._from_row(key, _decode(row))
         return value
 
     def pop(self, key: KeyT) -> ValueT | None:
@@ -104,17 +106,14 @@ class PackedDict(Generic[KeyT, ValueT]):
         self.objects.clear()
         self._pages.clear()
         self._outdated.clear()
-        self._last_read = None
 
     def items(self, *, mentioning: str = "") -> Iterator[tuple[KeyT, ValueT]]:
         """Yield keys and values. Packed values may be left out unless the string ``mentioning`` is in their rows."""
         wanted = mentioning.encode(errors="surrogatepass")
         for page in self._pages:
-            data = zlib.decompress(page.data, _RAW_DEFLATE)
-            if wanted in data:
-                for key, row in _decode(data).items():
-                    if key not in self._outdated:
-                        yield key, self._from_row(key, row)
+            for key, row in _rows_of(page).items():
+                if wanted in row and key not in self._outdated:
+                    yield key, self._from_row(key, _decode(row))
         yield from self.objects.items()
 
     def values(self) -> Iterator[ValueT]:
@@ -122,54 +121,59 @@ class PackedDict(Generic[KeyT, ValueT]):
 
     def pack(self, is_idle: Callable[[KeyT, ValueT], bool]) -> None:
         """Compress the values for which ``is_idle`` returns True. Only the pages that change are written again."""
-        idle: dict[KeyT, Row] = {key: self._to_row(value) for key, value in self.objects.items() if is_idle(key, value)}
-        changes: dict[int, dict[KeyT, Row | None]] = {}
+        idle: dict[KeyT, bytes] = {
+            key: _encode(self._to_row(value)) for key, value in self.objects.items() if is_idle(key, value)
+        }
+        changes: dict[int, dict[KeyT, bytes | None]] = {}
         for key in self._outdated.keys() | idle.keys():
             changes.setdefault(self._page_index(key), {})[key] = idle.get(key)
         for index in sorted(changes, reverse=True):
-            rows = (self._rows(self._pages[index]) if self._pages else {}) | changes[index]
+            rows = {**(_rows_of(self._pages[index]) if self._pages else {}), **changes[index]}
             self._pages[index : index + 1] = _pages_of({key: row for key, row in rows.items() if row is not None})
         self._outdated.clear()
-        self._last_read = None
         if idle:
             # A dictionary does not shrink when keys are deleted.
             kept = {key: value for key, value in self.objects.items() if key not in idle}
             self.objects.clear()
             self.objects.update(kept)
 
-    def _row(self, key: KeyT) -> Row | None:
+    def _row(self, key: KeyT) -> bytes | None:
         if not self._pages or key in self._outdated:
             return None
         page = self._pages[self._page_index(key)]
         if key > page.last_key or _fingerprint(key) not in page.fingerprints:
             return None
-        return self._rows(page).get(key)
+        return _rows_of(page).get(key)
 
     def _page_index(self, key: KeyT) -> int:
         return max(0, bisect_right(self._pages, key, key=_FIRST_KEY) - 1)
 
-    def _rows(self, page: _Page) -> dict[KeyT, Row]:
-        """Return the rows of a page. The last page is cached until ``pack``, for look-ups in the order of the keys."""
-        if self._last_read is None or self._last_read[0] is not page:
-            self._last_read = (page, _decode(zlib.decompress(page.data, _RAW_DEFLATE)))
-        return self._last_read[1]
+
+@lru_cache(maxsize=PAGES_CACHED)
+def _rows_of(page: _Page) -> Mapping[Any, bytes]:
+    """Return the rows of a page, each still encoded: as tuples, a page would take 100 kB."""
+    rows: Mapping[Any, bytes] = _decode(zlib.decompress(page.data, _RAW_DEFLATE))
+    return rows
 
 
-def _pages_of(rows: dict[KeyT, Row]) -> list[_Page]:
+def _pages_of(rows: dict[KeyT, bytes]) -> list[_Page]:
     """Return the fewest pages that hold the rows, all of about the same size."""
     keys = sorted(rows)
     count = -(-len(keys) // PAGE_ROWS_MAX)
     pages = []
     for number in range(count):
         part = keys[len(keys) * number // count : len(keys) * (number + 1) // count]
-        data = zlib.compress(marshal.dumps({key: rows[key] for key in part}, _MARSHAL_VERSION), wbits=_RAW_DEFLATE)
+        data = zlib.compress(_encode({key: rows[key] for key in part}), wbits=_RAW_DEFLATE)
         pages.append(_Page(part[0], part[-1], len(part), b"".join(map(_fingerprint, part)), data))
     return pages
 
 
-def _decode(data: bytes) -> dict[Any, Row]:
-    rows: dict[Any, Row] = marshal.loads(data)  # noqa: S302 - the bytes never leave this process
-    return rows
+def _encode(plain: Any) -> bytes:
+    return marshal.dumps(plain, _MARSHAL_VERSION)
+
+
+def _decode(data: bytes) -> Any:
+    return marshal.loads(data)  # noqa: S302 - the bytes never leave this process
 
 
 def _fingerprint(key: int | str) -> bytes:

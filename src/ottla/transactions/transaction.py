@@ -99,7 +99,7 @@ class Transaction(Struct, frozen=True, kw_only=True):
 
     def to_row(self) -> Row:
         """Return the fields after the id, for a transaction without partitions."""
-        return tuple(int(field) if field is self.state else field for field in astuple(self)[1:])
+        return [int(field) if field is self.state else field for field in astuple(self)[1:]]
 
     @classmethod
     def from_row(cls, transactional_id: str, row: Row) -> "Transaction":

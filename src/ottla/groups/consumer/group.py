@@ -125,7 +125,7 @@ class ConsumerGroup:
         return not (self.members or self.targets or self.resolved or self._partition_epochs)
 
     def to_row(self) -> Row:
-        return tuple(getattr(self, name) for name in _IDLE_FIELDS)
+        return [getattr(self, name) for name in _IDLE_FIELDS]
 
     @classmethod
     def from_row(cls, group_id: str, row: Row) -> "ConsumerGroup":
