@@ -93,6 +93,7 @@ nav:
       - Schema validation: clients/schema-validation.md
       - Load CSV files: clients/csv.md
       - Event sourcing: clients/event-sourcing.md
+      - Erase a person's data: clients/erasure.md
       - Migrate from another client: clients/migrate.md
   - Connect:
       - First connector: connect/index.md

@@ -101,6 +101,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_data_contracts.py": PLATFORM,
     "tests/platform/test_data_contracts_confluent.py": ("formats", "registry"),
     "tests/platform/test_demo.py": PLATFORM,
+    "tests/platform/test_erasure_in_projections.py": ("sql", "streams"),
     "tests/platform/test_kafka_streams.py": ("streams",),
     "tests/platform/test_health.py": PLATFORM,
     "tests/platform/health/*": PLATFORM,

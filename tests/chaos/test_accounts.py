@@ -1,6 +1,7 @@
 """Conditional appends keep accounts from being overdrawn, through kills, leader changes and damaged index files.
+Meanwhile other keys are erased, and no broker's files may keep them.
 
-Covers: storage/keys, conditions and FetchByKey in the broker, EventStore, and confluent-kafka as a conditional writer.
+Covers: storage/keys, conditions, erasure and FetchByKey in the broker, EventStore, and confluent-kafka as a writer.
 """
 
 from __future__ import annotations
@@ -32,6 +33,7 @@ def test_racing_writers_overdraw_no_account(tmp_path: Path, seed: int, request: 
     for client in ("EventStore", "confluent-kafka"):
         assert counts[f"{client}: acknowledged"] >= 5 + kills
         assert counts[f"{client}: conflict"] >= 5 + kills
+    assert counts["two keys: acknowledged"] >= kills
 
 
 @pytest.mark.soak
@@ -91,6 +93,14 @@ def test_the_checker_finds_wrong_logs() -> None:
     assert "not-once" in check(LOG | {6: WINNER})
     assert "not-once" in check({0: DEPOSIT, 2: FEE, 5: WINNER})
     assert "not-once" in check({1: DEPOSIT, 5: WINNER})
+
+
+def test_the_checker_finds_half_of_an_append_to_two_keys() -> None:
+    journal = Journal([ACCOUNT])
+    journal.appends[ACCOUNT].append(
+        Append(client="", entries=[DEPOSIT], outcome="unknown", ended_ns=0, partner="other")
+    )
+    assert rules_of(violations(journal, {ACCOUNT: [Stored(0, DEPOSIT)]})) == {"not-atomic"}
 
 
 def test_the_checker_finds_wrong_answers() -> None:

@@ -51,6 +51,10 @@ class Append(Struct, frozen=True, kw_only=True):
     last_offset: int = NO_RECORD
     conflict_is_certain: bool = True
     """False if the client retries without idempotence: the retry of an accepted append conflicts with that append."""
+    conflict_has_winner: bool = True
+    """False among appends to two keys: the other key may be the cause, or a transaction that aborts later."""
+    partner: str | None = None
+    """The name of the append to another account that is written together with this one."""
 
     @property
     def name(self) -> str:
@@ -110,6 +114,10 @@ def violations(journal: Journal, scanned: Mapping[bytes, Sequence[Stored]]) -> l
             *_check_loads(log, appends, journal.loads[account]),
         )
         found += [f"{line} ({account.decode()})" for line in broken]
+    written = {stored.entry.append for log in scanned.values() for stored in log}
+    for append in journal.all_appends():
+        if append.partner is not None and append.name in written and append.partner not in written:
+            found.append(f"not-atomic: {append.name} is written, and {append.partner} is not")
     return found
 
 
@@ -138,7 +146,7 @@ def _check_appends(log: Sequence[Stored], appends: Sequence[Append]) -> Iterator
             yield f"lost-append: {append.name} was acknowledged at offset {append.last_offset}, and is at {offsets}"
         elif append.outcome == "conflict" and append.conflict_is_certain and written:
             yield f"written-conflict: {append.name} got a conflict, and is at offsets {offsets}"
-        elif append.outcome == "conflict" and append.expected == _last_offset(log):
+        elif append.outcome == "conflict" and append.conflict_has_winner and append.expected == _last_offset(log):
             yield f"needless-conflict: {append.name} expected {append.expected}, which is still the latest offset"
     for name in by_append:
         yield f"unsent-append: no writer has sent {name}"
@@ -157,7 +165,7 @@ def _check_loads(log: Sequence[Stored], appends: Sequence[Append], loads: Sequen
                 continue
             if append.outcome == "acknowledged" and loaded_offset < append.last_offset:
                 yield f"stale-load: the load at {load.began_ns} ns lacks {append.name}, which was acknowledged before"
-            elif append.outcome == "conflict" and loaded_offset <= append.expected:
+            elif append.outcome == "conflict" and append.conflict_has_winner and loaded_offset <= append.expected:
                 yield f"unseen-winner: the load at {load.began_ns} ns lacks the record that {append.name} lost against"
 
 

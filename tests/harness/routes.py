@@ -8,7 +8,7 @@ from ottla.broker.kraft.quorum_handlers import quorum_handlers
 from ottla.broker.parts import Parts
 from ottla.wire.apis import ApiKey
 
-OTTLA_APIS = {ApiKey.FETCH_BY_KEY}
+OTTLA_APIS = {ApiKey.FETCH_BY_KEY, ApiKey.ERASE_KEY, ApiKey.DESCRIBE_ERASURES}
 
 # Only the construction of a handler, at its first request, reads the parts.
 ALL_BROKER_ROUTES = routes_of(cast(Parts, None))

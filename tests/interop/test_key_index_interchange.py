@@ -1,4 +1,4 @@
-"""Apache Kafka serves a directory with key indexes and validated topics, and Ottla serves it again afterwards.
+"""Apache Kafka serves a directory with key indexes, erasures and validated topics, and Ottla serves it again.
 
 Kafka enforces none of these settings, and its metadata snapshots omit them. It leaves the index files as they are while
 it changes the log, so Ottla must not trust them.
@@ -16,6 +16,7 @@ import pytest
 from harness import seeds
 from harness.accounts import EXPECTED_OFFSET
 from harness.clusters import ApacheNode, OttlaNode
+from harness.erasures import SHORT_DEADLINE, files_with, wait_erased
 from harness.key_histories import (
     INDEXED,
     KEYS,
@@ -39,7 +40,8 @@ from ottla.records.builder import BatchBuilder
 pytestmark = pytest.mark.usefixtures("apache_kafka")
 
 TOPICS = ("appended", "compacted", "trimmed")
-OTTLA_CONFIG = {**SMALL_BUFFER, "transaction.state.log.num.partitions": "3", "log.cleaner.enable": "false"}
+ERASED = b"ann@example.org"
+OTTLA_CONFIG = {**SMALL_BUFFER, "transaction.state.log.num.partitions": "3"}
 VALIDATED = {
     "confluent.key.schema.validation": "true",
     "confluent.value.schema.validation": "true",
@@ -121,16 +123,23 @@ def serving(node: OttlaNode | ApacheNode) -> Iterator[Admin]:
 
 
 def fill(node: OttlaNode, rng: Random) -> dict[str, Histories]:
-    """Return the records of each topic. Some were conditional, so the broker has rewritten their batches."""
+    """Return the records of each topic. The broker has rewritten batches with conditions, and with an erased key."""
     with serving(node) as admin, Producer(node.bootstrap, compression="lz4") as producer:
         admin.create_topic("validated", partitions=1, config=VALIDATED)
         for topic in TOPICS:
             admin.create_topic(topic, partitions=2, config=INDEXED | {"internal.segment.bytes": "4000"})
             for key in KEYS[:5]:
                 producer.send(topic, b"first", key=key, headers={EXPECTED_OFFSET: b"-1", "other": b"header"})
+            producer.send_many(topic, [(ERASED, b"private"), (KEYS[5], b"public")] * 3)
+            producer.flush()
             write_generated(node.bootstrap, topic, rng, rounds=8)
+            producer.send(topic, b"private", key=ERASED)
+            configure(admin, topic, SHORT_DEADLINE)
+            admin.erase_key(topic, ERASED)
+        wait_erased(admin, *TOPICS)
         written = {topic: scan(node.bootstrap, topic) for topic in TOPICS}
     assert all(index_files(node.data, topic) for topic in TOPICS)
+    assert files_with(node.data, [ERASED]) == []
     return written
 
 
@@ -144,6 +153,11 @@ def assert_nothing_is_enforced(kafka: ApacheNode, admin: Admin) -> None:
         producer.send("validated", b"garbage", key=b"key", headers={EXPECTED_OFFSET: b"41"})
     with pytest.raises(UnsupportedError):
         histories(admin, "validated", KEYS)
+    with pytest.raises(UnsupportedError, match="cannot erase keys"):
+        admin.erase_key("appended", KEYS[0])
+    with pytest.raises(UnsupportedError, match="cannot erase keys"):
+        admin.describe_erasures("appended")
+    assert admin.describe_erasures() == []
     batch = BatchBuilder()
     batch.append(0, b"key", b"garbage", [(EXPECTED_OFFSET, b"41")])
     with kafka.connect() as connection:

@@ -117,6 +117,7 @@ OTHER_WRITERS: Mapping[str, str] = {
     "broker/logs/log_dir_moves.py": "copies a log to another directory",
     "broker/replicas/append_group.py": "the append itself",
     "broker/replicas/follower_log.py": "copies what the leader has accepted",
+    "broker/handlers/erase_key.py": "a tombstone and a marker without a value of the user, with Delete on the topic",
     "broker/replicas/partition.py": "the append itself",
     "broker/replicas/replica_fetchers.py": "copies what the leader has accepted",
     "broker/tiered/metadata_topic.py": "__remote_log_metadata",

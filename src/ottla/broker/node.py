@@ -47,7 +47,7 @@ from ottla.broker.logs.upgrade import upgrade_directories
 from ottla.broker.metrics.counters import BrokerCounters
 from ottla.broker.metrics.endpoint import MetricsEndpoint
 from ottla.broker.metrics.sources import MetricSources
-from ottla.broker.parts import Parts, Schemas
+from ottla.broker.parts import Erasures, Parts, Schemas
 from ottla.broker.replicas.hosted_partitions import Partitions, log_config
 from ottla.broker.replicas.isr_proposals import isr_proposals
 from ottla.broker.replicas.leader_hints import LeaderHints
@@ -123,6 +123,7 @@ class Node:
         self._groups: GroupCoordinator
         self._shares: Shares
         self._schemas: Schemas
+        self._erasures: Erasures
         self._producer_ids: ProducerIds
         self._markers: LocalMarkers
         self._transactions: TransactionCoordinator
@@ -233,6 +234,7 @@ class Node:
         await self.partitions.settle()
         if self.tiered is not None:
             await self.tiered.claim_bucket()
+        self._erasures = Erasures(self._store, self.partitions, self.cleaner, self._clock, self._supervisor)
         self._housekeeping = Housekeeping(
             store=self._store,
             partitions=self.partitions,
@@ -243,6 +245,7 @@ class Node:
             jumps=ClockJumps(self._clock),
             close_overdue=self._listeners.close_overdue,
             flush_soon=self._flushes.flush_soon,
+            on_key_indexes=self._erasures.start,
         )
         self._schemas = Schemas(self.config, self.partitions, authorization, self._clock, self._supervisor)
         loader.add_listener(self._schemas.on_image)
@@ -615,6 +618,7 @@ class Node:
                 others=other_coordinators(self._new_other_brokers("verification"), self._supervisor),
             ),
             housekeeping=self._housekeeping,
+            erasures=self._erasures,
             store=self._store,
             driver=self._driver,
             creator=creator,

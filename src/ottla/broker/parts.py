@@ -14,6 +14,7 @@ from ottla.broker.coordinators.transaction.markers import LocalMarkers
 from ottla.broker.coordinators.transaction.producer_ids import ProducerIds
 from ottla.broker.coordinators.transaction.verification import TransactionVerification
 from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.broker.logs.cleaner import LogCleaner
 from ottla.broker.logs.housekeeping import Housekeeping
 from ottla.broker.logs.log_dir_moves import ReplicaMoves
 from ottla.broker.metrics.counters import BrokerCounters
@@ -36,8 +37,10 @@ from ottla.wire.disk_status import BrokerDisks
 
 if TYPE_CHECKING:
     from ottla.broker.coordinators.group.share_state import ShareGroupState
+    from ottla.broker.logs.eraser import Eraser
     from ottla.broker.schemas.validation import SchemaValidation
     from ottla.broker.tiered.service import TieredStorage
+    from ottla.storage.keys.scheduler import KeyIndexes
 
 
 class Schemas:
@@ -72,6 +75,24 @@ class Schemas:
         return self.validation
 
 
+class Erasures:
+    """Starts the eraser with the first topic that has a key index. Until then none of its modules is imported."""
+
+    def __init__(
+        self, store: LogStore, partitions: Partitions, cleaner: LogCleaner, clock: Clock, supervisor: Supervisor
+    ) -> None:
+        self.eraser: Eraser | None = None
+        self._arguments = (store, partitions, cleaner, clock)
+        self._supervisor = supervisor
+
+    def start(self, indexes: "KeyIndexes") -> None:
+        from ottla.broker.logs.eraser import Eraser  # noqa: PLC0415
+
+        self.eraser = Eraser(*self._arguments)
+        indexes.on_erasure = self.eraser.wake
+        self._supervisor.spawn(self.eraser.run(), name="erasures")
+
+
 class Parts(Struct, frozen=True, kw_only=True, dict=True):
     """The parts of a node that handlers use. Each handler is given only those that it names."""
 
@@ -90,6 +111,7 @@ class Parts(Struct, frozen=True, kw_only=True, dict=True):
     markers: LocalMarkers
     verification: TransactionVerification
     housekeeping: Housekeeping
+    erasures: Erasures
     store: LogStore
     driver: RaftDriver
     creator: TopicCreator

@@ -18,6 +18,7 @@ if TYPE_CHECKING:
 CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
 HELP_NAMES: Final = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
+DECODINGS: Final = ("auto", "text", "hex", "integer", "float", "msgpack", "protobuf")
 EARLIEST_MS: Final = 10**11
 """A time in 1973. A lower number is a year, a date or epoch seconds."""
 

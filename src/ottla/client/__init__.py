@@ -16,6 +16,7 @@ if TYPE_CHECKING:
         QuorumDescription,
     )
     from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue
+    from ottla.client._admin.erasure import Erasure, ErasureStatus
     from ottla.client._admin.groups import GroupDescription, GroupListing, MemberDescription
     from ottla.client._admin.security import Acl, AclFilter, ScramCredential
     from ottla.client._admin.share_groups import ShareGroupOffset
@@ -119,6 +120,8 @@ __all__ = [
     "Delivery",
     "DeserializationError",
     "DuplicateEventError",
+    "Erasure",
+    "ErasureStatus",
     "ErrorCode",
     "EventStore",
     "FeatureDescription",
@@ -222,6 +225,7 @@ _MODULES: Final = {
         "LogDirDescription",
         "QuorumDescription",
     ),
+    "ottla.client._admin.erasure": ("Erasure", "ErasureStatus"),
     "ottla.client._admin.security": (
         "Acl",
         "AclFilter",

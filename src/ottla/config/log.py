@@ -32,6 +32,7 @@ class LogConfig(Struct, frozen=True, kw_only=True):
     compression_type: str = "producer"
     compression_zstd_level: int = 3
     delete_retention_ms: int = 86_400_000
+    erasure_deadline_ms: int = 172_800_000
     errors_deadletterqueue_group_enable: bool = False
     file_delete_delay_ms: int = 60_000
     flush_messages: int = 2**63 - 1

@@ -1,1 +1,1 @@
-"""The rules of topics with ``ottla.key.index``: conditional appends, and the history of a key."""
+"""The rules of topics with ``ottla.key.index``: conditional appends, the history of a key, and its erasure."""

@@ -15,6 +15,11 @@ from ottla.records.validate import RecordError
 from ottla.wire.conditions import NO_RECORD, Conflict
 
 
+def own_partition(key: bytes, partition_count: int) -> int:
+    """Return the partition that Kafka's default partitioner chooses."""
+    return (murmur2(key) & 0x7FFFFFFF) % partition_count
+
+
 def find_misplaced(conditions: Sequence[Condition], partition: int, partition_count: int) -> list[RecordError]:
     """Return an error for each record outside its key's partition. Otherwise two writers with different partitioners
     could both win, each in its own partition."""
@@ -22,7 +27,7 @@ def find_misplaced(conditions: Sequence[Condition], partition: int, partition_co
         return []
     errors = []
     for condition in conditions:
-        own = (murmur2(condition.key) & 0x7FFFFFFF) % partition_count
+        own = own_partition(condition.key, partition_count)
         if own != partition:
             message = (
                 f"A conditional record with this key belongs in partition {own}, not {partition}. Use Kafka's default "

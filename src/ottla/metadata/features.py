@@ -44,6 +44,9 @@ KEY_INDEX: Final = FeatureRange("ottla.key.index", 0, 1)
 """Marks the registration of a broker that checks conditional appends. It is never finalized, because Apache Kafka and
 earlier releases could then no longer open the cluster's directories."""
 
+ERASURE: Final = FeatureRange("ottla.erasure", 0, 1)
+"""Marks a broker that applies the erasures in its logs. It is never finalized either."""
+
 FRESH_LEVELS: Final[tuple[tuple[str, int], ...]] = (
     (METADATA_VERSION, FRESH_METADATA_VERSION),
     (ELIGIBLE_LEADER_REPLICAS_VERSION, 1),
@@ -80,7 +83,7 @@ def broker_features() -> tuple[FeatureRange, ...]:
         "share.version",
         KRAFT_VERSION,
     )
-    return (*(SUPPORTED[name] for name in names), KEY_INDEX)
+    return (*(SUPPORTED[name] for name in names), KEY_INDEX, ERASURE)
 
 
 class RecordVersions:

@@ -10,7 +10,15 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.monitoring.jobs import JobStatus
-from ottla.monitoring.observers import applications, backups, buckets, consumer_groups, dead_letters, share_groups
+from ottla.monitoring.observers import (
+    applications,
+    backups,
+    buckets,
+    consumer_groups,
+    dead_letters,
+    erasures,
+    share_groups,
+)
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.operations.tiering import CHECK as TIERED_STORAGE
 
@@ -161,6 +169,17 @@ BACKUPS: Final = JobKind(
     ),
     after_drops="no restore point has them. Back up more often (--follow, --interval), or raise the topic's retention.",
 )
+ERASURES: Final = JobKind(
+    name="erasure",
+    check="erasures",
+    noun="erasure in topic",
+    metric="ottla_erasure",
+    label="topic",
+    alert="Erasure",
+    observe=erasures.observe,
+    show="ottla topic erasures {name}",
+    after_stall="remove the cause; the erasure then continues by itself. `{show}` lists the replicas.",
+)
 
 KINDS: Final = (
     CONNECTORS,
@@ -171,4 +190,5 @@ KINDS: Final = (
     CONSUMER_GROUPS,
     BUCKETS,
     BACKUPS,
+    ERASURES,
 )

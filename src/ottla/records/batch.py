@@ -12,6 +12,7 @@ big-endian::
 
 ``batch_length`` counts from byte 12. Attributes: bits 0-2 codec, 3 timestamp type, 4 transactional, 5 control,
 6 delete horizon (then the base timestamp is the time from which compaction may remove the batch's tombstones).
+Kafka uses no others, and ignores them. Ottla sets bit 14 in a batch that lacks records only because of erasures.
 """
 
 import struct
@@ -72,6 +73,7 @@ LOG_APPEND_TIME_FLAG: Final = 0x08
 TRANSACTIONAL_FLAG: Final = 0x10
 CONTROL_FLAG: Final = 0x20
 DELETE_HORIZON_FLAG: Final = 0x40
+ERASED_FLAG: Final = 0x4000
 
 HEADER: Final = Struct(">qiibIhiqqqhii")
 _unpack_header = HEADER.unpack_from
@@ -153,6 +155,11 @@ class BatchHeader(NamedTuple):
     @property
     def is_control(self) -> bool:
         return self.attributes & CONTROL_FLAG != 0
+
+    @property
+    def was_compacted(self) -> bool:
+        """True if the batch lacks records, and not only erased ones."""
+        return self.record_count <= self.last_offset_delta and not self.attributes & ERASED_FLAG
 
     @property
     def last_sequence(self) -> int:

@@ -26,6 +26,7 @@ from ottla.records.batch import (
     CODEC_MASK,
     CONTROL_FLAG,
     DELETE_HORIZON_FLAG,
+    ERASED_FLAG,
     HEADER,
     LENGTH_OVERHEAD,
     LOG_APPEND_TIME_FLAG,
@@ -43,7 +44,7 @@ from ottla.records.outline import outline
 from ottla.records.reader import read_body, read_records
 from ottla.records.varint import read_varint, zigzag_varint
 
-__all__ = ["AbortedRange", "BatchCleaner", "CleanedTransactions", "CleaningRules", "empty_batch"]
+__all__ = ["AbortedRange", "BatchCleaner", "CleanedTransactions", "CleaningRules", "empty_batch", "with_records"]
 
 
 class AbortedRange(Protocol):
@@ -175,7 +176,7 @@ class BatchCleaner:
             return _with_horizon(header, body, spans_of(kept, records.ends), self._horizon)
         if len(kept) == len(records.keys):
             return batch
-        return _with_fewer(header, body, spans_of(kept, records.ends), len(kept))
+        return with_records(header, body, kept, records.ends)
 
     @property
     def _horizon(self) -> int:
@@ -226,20 +227,27 @@ def spans_of(kept: list[int], ends: list[int]) -> list[tuple[int, int]]:
     return spans
 
 
-def empty_batch(header: BatchHeader) -> bytearray:
+def empty_batch(header: BatchHeader, flags: int = 0) -> bytearray:
     """Return the batch without records. It keeps the offsets, sequence and epochs."""
     kind = header.attributes & (LOG_APPEND_TIME_FLAG | TRANSACTIONAL_FLAG | CONTROL_FLAG)
-    return _seal(header._replace(attributes=kind, base_timestamp=NO_TIMESTAMP, record_count=0), b"")
+    return _seal(header._replace(attributes=kind | flags, base_timestamp=NO_TIMESTAMP, record_count=0), b"")
 
 
-def _with_fewer(header: BatchHeader, body: bytes, spans: list[tuple[int, int]], count: int) -> bytearray:
-    """Return the batch with the kept records unchanged, and with their greatest timestamp."""
+def with_records(header: BatchHeader, body: bytes, kept: list[int], ends: list[int], *, flags: int = 0) -> bytearray:
+    """Return the batch with the kept records unchanged, and with their greatest timestamp.
+
+    It has ``ERASED_FLAG`` only if ``flags`` has.
+    """
+    if not kept:
+        return empty_batch(header, flags)
+    spans = spans_of(kept, ends)
     max_timestamp = header.max_timestamp
     if not header.attributes & LOG_APPEND_TIME_FLAG:
         deltas = (delta for _, _, delta, _ in _timestamps(body, spans))
         max_timestamp = header.base_timestamp + max(deltas)
-    kept = b"".join([body[start:end] for start, end in spans])
-    return _seal(header._replace(max_timestamp=max_timestamp, record_count=count), kept)
+    attributes = header.attributes & ~ERASED_FLAG | flags
+    changed = header._replace(attributes=attributes, max_timestamp=max_timestamp, record_count=len(kept))
+    return _seal(changed, b"".join([body[start:end] for start, end in spans]))
 
 
 def _with_horizon(header: BatchHeader, body: bytes, spans: list[tuple[int, int]], horizon: int) -> bytearray:
@@ -257,7 +265,7 @@ def _with_horizon(header: BatchHeader, body: bytes, spans: list[tuple[int, int]]
         record = body[attributes : attributes + 1] + zigzag_varint[timestamp - horizon] + body[after_delta:end]
         parts += zigzag_varint[len(record)] + record
     changed = header._replace(
-        attributes=header.attributes | DELETE_HORIZON_FLAG,
+        attributes=header.attributes & ~ERASED_FLAG | DELETE_HORIZON_FLAG,
         base_timestamp=horizon,
         max_timestamp=max_timestamp,
         record_count=count,

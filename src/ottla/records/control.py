@@ -26,6 +26,7 @@ __all__ = [
     "ControlType",
     "EndTransaction",
     "control_batch",
+    "control_key",
     "control_type",
     "end_transaction_batch",
     "read_control_messages",
@@ -50,6 +51,8 @@ class ControlType(IntEnum):
     SNAPSHOT_FOOTER = 4
     KRAFT_VERSION = 5
     KRAFT_VOTERS = 6
+    ERASURE = 20_301
+    """Ottla's own (``keys.erasure``). Apache Kafka and its clients skip unknown types."""
 
 
 class EndTransaction(NamedTuple):
@@ -69,6 +72,10 @@ _TYPE_OF: Final[dict[type[ControlMessage], ControlType]] = {
     VotersRecord: ControlType.KRAFT_VOTERS,
 }
 _CLASS_OF: Final = {control: cls for cls, control in _TYPE_OF.items()}
+
+
+def control_key(control: ControlType) -> bytes:
+    return _KEY.pack(_KEY_VERSION, control)
 
 
 def control_type(key: bytes | None) -> ControlType | None:
@@ -94,7 +101,7 @@ def control_batch(
     """Build a batch of control records of the quorum. Each is encoded in the version that it has as a field."""
     builder = BatchBuilder(base_offset=base_offset, leader_epoch=leader_epoch, control=True)
     for message in messages:
-        key = _KEY.pack(_KEY_VERSION, _TYPE_OF[type(message)])
+        key = control_key(_TYPE_OF[type(message)])
         builder.append(timestamp, key, encode(message, message.version))
     return builder.build()
 
@@ -117,7 +124,7 @@ def end_transaction_batch(
         transactional=True,
         control=True,
     )
-    key = _KEY.pack(_KEY_VERSION, ControlType.COMMIT if marker.committed else ControlType.ABORT)
+    key = control_key(ControlType.COMMIT if marker.committed else ControlType.ABORT)
     value = encode(EndTxnMarker(coordinator_epoch=marker.coordinator_epoch), _MARKER_VERSION)
     builder.append(timestamp, key, _VERSION.pack(_MARKER_VERSION) + value)
     return builder.build()

@@ -445,7 +445,7 @@ class Log:
         self.abort_cleaning()
         self.truncations += 1
         if self.key_index is not None:
-            self.key_index.drop(offset, self.log_end_offset)
+            self.key_index.record_truncation(offset)
 
     def _lower_recovery_point(self, offset: int) -> None:
         if self.recovery_point > offset:

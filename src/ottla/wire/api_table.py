@@ -100,6 +100,8 @@ class ApiKey(IntEnum):
     STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE = 93
     UNREGISTER_CONTROLLER = 94
     FETCH_BY_KEY = 20300
+    ERASE_KEY = 20301
+    DESCRIBE_ERASURES = 20302
 
 
 # key: (request module, response module, lowest, highest, latest stable, flexible from, listeners)
@@ -252,4 +254,6 @@ ROWS: dict[int, tuple[str, str, int, int, int, int, tuple[str, ...]]] = {
     ),
     94: ("unregister_controller_request", "unregister_controller_response", 0, 0, 0, 0, ("broker", "controller")),
     20300: ("fetch_by_key_request", "fetch_by_key_response", 0, 0, 0, 0, ("broker",)),
+    20301: ("erase_key_request", "erase_key_response", 0, 0, 0, 0, ("broker",)),
+    20302: ("describe_erasures_request", "describe_erasures_response", 0, 0, 0, 0, ("broker",)),
 }

@@ -20,6 +20,8 @@ ATOMIC_HEADER: Final = "ottla.append.atomic"
 """Empty, on the events of an append that spans partitions and is therefore a transaction."""
 STORE_HEADERS: Final = frozenset({EXPECTED_OFFSET_HEADER, EVENT_ID_HEADER, APPEND_ID_HEADER, ATOMIC_HEADER})
 """The headers that only an event store sets on its events."""
+ERASED_HEADER: Final = "ottla.erased"
+"""Marks the tombstone of an erasure, for consumers. Brokers ignore it, so a copy of that record erases nothing."""
 CONDITIONS_MAX: Final = 1000
 """The conditions of a batch are checked in one step of the broker's event loop, so their number is limited."""
 NO_RECORD: Final = -1

@@ -1,4 +1,7 @@
-"""Twenty writers race on 100 accounts on three brokers. Each round changes the leaders and kills one."""
+"""Twenty writers race on 100 accounts on three brokers. Each round changes the leaders and kills one.
+
+Others append to two keys at once in the same topic, and to people who are erased meanwhile (``people``).
+"""
 
 from __future__ import annotations
 
@@ -9,12 +12,15 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from random import Random
 
+from chaos.accounts.people import JOINT_ACCOUNTS, PairWriter, People
 from chaos.accounts.writers import THINK_SECONDS_MAX, TOPIC, Client, ConfluentClient, StoreClient, Writer
 from harness.accounts import Journal, Stored, violations
 from harness.clusters import OttlaNode
+from harness.erasures import SHORT_DEADLINE, files_with, wait_erased
 from harness.key_histories import INDEXED, SECONDS, SMALL_BUFFER, Histories, histories, index_files, move, scan
 from harness.processes import wait_until
 from harness.several import OttlaCluster, wait_in_sync
@@ -24,16 +30,19 @@ ACCOUNTS = [b"account-%d" % number for number in range(100)]
 PARTITIONS = 3
 RIVALS = 2
 """So many writers in a row get the same account."""
-BROKER_CONFIG = {**SMALL_BUFFER, "auto.leader.rebalance.enable": "false"}
-TOPIC_CONFIG = {**INDEXED, "min.insync.replicas": "2", "internal.segment.bytes": "8000"}
+BROKER_CONFIG = {**SMALL_BUFFER, "auto.leader.rebalance.enable": "false", "transaction.state.log.num.partitions": "3"}
+TOPIC_CONFIG = {**INDEXED, **SHORT_DEADLINE, "min.insync.replicas": "2", "internal.segment.bytes": "8000"}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 
 
 class Race:
-    def __init__(self, brokers: OttlaCluster, admin: Admin, writers: Sequence[Writer], rng: Random) -> None:
+    def __init__(
+        self, brokers: OttlaCluster, admin: Admin, writers: Sequence[Writer | PairWriter], people: People, rng: Random
+    ) -> None:
         self._brokers = brokers
         self._admin = admin
         self._writers = writers
+        self._people = people
         self._rng = rng
         self._running: list[Future[None]] = []
 
@@ -57,14 +66,25 @@ class Race:
         replicas = [self._rng.sample(list(nodes), len(nodes)) for _ in range(PARTITIONS)]
         move(self._admin, TOPIC, replicas)
         self._wait_for_appends(10)
-        leader, *followers = (nodes[node_id] for node_id in self._rng.choice(replicas))
+        node_ids = self._rng.choice(replicas)
+        leader, *followers = (nodes[node_id] for node_id in node_ids)
+        # The kill comes during a rewrite, and the next erasure while the broker is away.
+        self._people.erase_one()
         self._kill_during_appends(leader, self._rng.choice(followers))
+        self._people.erase_one()
         if number % 3 == 0:
             self._damage_index(leader)
         if number % 2 == 0:
             self._wait_for_appends(10)
+        if number % 4 == 0:
+            self._wait(partial(self._is_overdue_only_on, node_ids[0]), "the erasures of the other replicas")
         leader.start()
         wait_in_sync(self._admin, TOPIC)
+
+    def _is_overdue_only_on(self, node_id: int) -> bool:
+        """If so, the others have removed the tombstones, and that broker will never see the key again."""
+        statuses = self._admin.describe_erasures(TOPIC)
+        return {status.broker for status in statuses} == {node_id} and any(status.overdue_ms for status in statuses)
 
     def _kill_during_appends(self, leader: OttlaNode, follower: OttlaNode) -> None:
         """Kill a leader with appends that one follower lacks. The election decides whether they are truncated."""
@@ -111,27 +131,39 @@ def run(directory: Path, *, kills: int, seed: int, launcher: Sequence[str] = ())
     brokers = OttlaCluster(directory, config=BROKER_CONFIG)
     for node in brokers.nodes.values():
         node.launcher = list(launcher or node.launcher)
-    journal = Journal(ACCOUNTS)
+    journal = Journal([*ACCOUNTS, *JOINT_ACCOUNTS])
     with ExitStack() as stack:
         stack.callback(brokers.kill)
         brokers.start()
         admin = stack.enter_context(Admin(brokers.bootstrap))
         admin.create_topic(TOPIC, partitions=PARTITIONS, replication_factor=3, config=TOPIC_CONFIG)
         wait_in_sync(admin, TOPIC)
-        race = Race(brokers, admin, _open_writers(stack, brokers.bootstrap, journal, seed), Random(seed))
+        stores = [stack.enter_context(EventStore(brokers.bootstrap, TOPIC, compression=codec)) for codec in CODECS]
+        people = People(stores[0])
+        pair_writers = [PairWriter(f"pair-{number}", stores[number], people, journal, seed) for number in (1, 2, 3)]
+        writers = _open_writers(stack, brokers.bootstrap, stores, journal, seed)
+        race = Race(brokers, admin, [*writers, *pair_writers], people, Random(seed))
         with race.writing():
             for number in range(kills):
                 race.round(number)
+        people.erase_all()
+        wait_erased(admin, TOPIC)
         scanned = scan(brokers.bootstrap, TOPIC)
         differences = list(_compare_replicas(admin, list(brokers.nodes), scanned))
+        differences += [f"not-erased: {path} has an erased key" for path in files_with(directory, people.erased)]
     assert all(index_files(node.data, TOPIC) for node in brokers.nodes.values()), "the index never reached the disk"
-    log = {account: [Stored.decode(row.offset, row.value) for row in rows] for account, rows in scanned.items()}
+    log = {
+        account: [Stored.decode(row.offset, row.value) for row in rows]
+        for account, rows in scanned.items()
+        if account not in people.erased
+    }
     return violations(journal, log) + differences, _count_outcomes(journal, log)
 
 
-def _open_writers(stack: ExitStack, bootstrap: str, journal: Journal, seed: int) -> list[Writer]:
+def _open_writers(
+    stack: ExitStack, bootstrap: str, stores: Sequence[EventStore[bytes]], journal: Journal, seed: int
+) -> list[Writer]:
     """Return ten writers of each library. Six share a client, in which a conflict must not fail another append."""
-    stores = [stack.enter_context(EventStore(bootstrap, TOPIC, compression=codec)) for codec in CODECS]
     ours = [StoreClient(store) for store in stores]
     theirs = [
         stack.enter_context(closing(ConfluentClient(bootstrap, codec, idempotent=number < 3)))
@@ -148,8 +180,8 @@ def _compare_replicas(admin: Admin, nodes: list[int], scanned: Histories) -> Ite
     for leader in nodes:
         followers = [node for node in nodes if node != leader]
         move(admin, TOPIC, PARTITIONS * [[leader, *followers]])
-        indexed = histories(admin, TOPIC, ACCOUNTS)
-        for account in ACCOUNTS:
+        indexed = histories(admin, TOPIC, ACCOUNTS + JOINT_ACCOUNTS)
+        for account in ACCOUNTS + JOINT_ACCOUNTS:
             if indexed.get(account) != scanned.get(account):
                 yield f"wrong-history: the history on broker {leader} differs from the scan ({account.decode()})"
 

@@ -100,6 +100,14 @@ class ConfluentClient:
         self._producer.close()
 
 
+def load_account(store: EventStore[bytes], journal: Journal, account: bytes) -> list[Stored]:
+    began_ns = time.monotonic_ns()
+    loaded = store.load(account)
+    history = [Stored.decode(offset, value) for offset, value in zip(loaded.offsets, loaded.events, strict=True)]
+    journal.note_load(account, began_ns, history)
+    return history
+
+
 class Writer:
     """Loads, decides and appends in a thread of its own."""
 
@@ -114,20 +122,13 @@ class Writer:
     def run(self, accounts: Iterator[bytes], stopping: threading.Event) -> None:
         for number in itertools.count():
             account = next(accounts)
-            history = self._load(account)
+            history = load_account(self._store, self._journal, account)
             if stopping.wait(self._rng.uniform(0, THINK_SECONDS_MAX)):
                 return
             count = self._rng.randint(1, self._client.entries_max)
             if self._append(account, next_entries(f"{self._name}/{number}", history, count, self._rng)):
                 self.acknowledged += 1
-                self._load(account)  # It must have the append.
-
-    def _load(self, account: bytes) -> list[Stored]:
-        began_ns = time.monotonic_ns()
-        loaded = self._store.load(account)
-        history = [Stored.decode(offset, value) for offset, value in zip(loaded.offsets, loaded.events, strict=True)]
-        self._journal.note_load(account, began_ns, history)
-        return history
+                load_account(self._store, self._journal, account)  # It must have the append.
 
     def _append(self, account: bytes, entries: Sequence[Entry]) -> bool:
         """Return True if the append was acknowledged."""

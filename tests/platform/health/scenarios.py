@@ -216,6 +216,21 @@ def query_behind_an_open_transaction(scene: Scene) -> str:
     return query
 
 
+def erasure_behind_an_open_transaction(scene: Scene) -> str:
+    """Consumers with read_committed have not seen the tombstone, so it stays."""
+    admin = scene.faults.enter_context(Admin(scene.bootstrap))
+    admin.create_topic("people", partitions=1, config={"ottla.key.index": "true", "ottla.erasure.deadline.ms": "1000"})
+    scene.faults.callback(admin.delete_topics, ["people"])
+    producer = scene.faults.enter_context(
+        Producer(scene.bootstrap, transactional_id="signup", transaction_timeout_ms=600_000)
+    )
+    producer.begin_transaction()
+    scene.faults.callback(producer.abort_transaction)
+    producer.send("people", b"signed up", key=b"ann")
+    admin.erase_key("people", b"ann")
+    return "people"
+
+
 def registry_reply(request: StubRequest) -> Reply:
     """The registry of SQL accepts schemas, and cannot look one up."""
     if request.target.startswith("/schemas/ids/"):
@@ -515,4 +530,5 @@ SCENARIOS = (
     Scenario(
         "backup", "loss", overtaken_backup, "(deleted before they were backed up: 6)", lose_again=overtaken_backup
     ),
+    Scenario("erasure", "stall", erasure_behind_an_open_transaction, "behind a transaction that is open"),
 )

@@ -102,7 +102,7 @@ def test_the_table_says_what_kafka_says(
 
 
 def test_the_table_as_a_whole() -> None:
-    assert len(ApiKey) == 96
+    assert len(ApiKey) == 98
     assert set(ApiKey) - set(API_SPECS) == {
         ApiKey.LEADER_AND_ISR,
         ApiKey.STOP_REPLICA,

@@ -7,6 +7,7 @@ from typing import Any
 
 import pytest
 
+from harness.routes import OTTLA_APIS
 from ottla.wire import decode, encode
 from ottla.wire.apis import API_SPECS, ApiKey
 
@@ -18,7 +19,7 @@ from kio.serial import entity_reader, entity_writer
 NEWER_THAN_KIO = {ApiKey.STREAMS_GROUP_TOPOLOGY_DESCRIPTION_UPDATE, ApiKey.UNREGISTER_CONTROLLER}
 
 
-@pytest.mark.parametrize("api_key", sorted(API_SPECS.keys() - NEWER_THAN_KIO - {ApiKey.FETCH_BY_KEY}))
+@pytest.mark.parametrize("api_key", sorted(API_SPECS.keys() - NEWER_THAN_KIO - OTTLA_APIS))
 def test_kio_reads_our_frames_and_writes_them_alike(api_key: int, sample: Callable[..., Any]) -> None:
     spec = API_SPECS[api_key]
     compared = 0

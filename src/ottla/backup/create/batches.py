@@ -28,7 +28,7 @@ class Batches(NamedTuple):
     data: memoryview
     end_offset: int
     has_holes: bool
-    """True if some of these offsets have no record."""
+    """True if compaction has left some of these offsets without a record."""
     last_batch: LastBatch | None
     """None if there is no batch, or if the last one was converted from an older format."""
 
@@ -95,7 +95,7 @@ def _take(records: memoryview, start_offset: int, end_offset: int) -> Batches | 
             # Only the first batch may begin below the expected offset: a log can start in the middle of one.
             if base_offset < expected and last >= 0:
                 raise CorruptRecord(f"a batch at offset {base_offset} follows one that ends at {expected - 1}")
-            has_holes = has_holes or base_offset > expected or count <= last_delta
+            has_holes = has_holes or base_offset > expected or read_header(records, position).was_compacted
             if base_offset >= end_offset:
                 expected = end_offset
                 break

@@ -92,6 +92,7 @@ class Copier(Struct, frozen=True, kw_only=True):
             planned = plan.partitions[copies[log_id].partition]
             writer.extend_to(planned.end_offset, planned.timestamp)
             writer.append_markers(planned.markers(writer.end_offset))
+            writer.apply_erasures()
             writer.close()
 
     def _read(

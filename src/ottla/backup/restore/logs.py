@@ -8,7 +8,10 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.backup.restore.erasures import apply_erasures
 from ottla.config.log import LogConfig
+from ottla.keys.erasure import read_erasure
+from ottla.keys.erasure_request import Erasure
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import (
     BATCH_OVERHEAD,
@@ -88,6 +91,7 @@ class LogWriter:
         self._start_offset = start_offset
         self._log: Log | None = None
         self._closed_segments = 0
+        self._erasures: list[Erasure] = []
 
     @property
     def is_open(self) -> bool:
@@ -130,6 +134,8 @@ class LogWriter:
                 run_position = position
                 run_offset = header.base_offset
             run.append((position - run_position, header))
+            if header.is_control and (erasure := read_erasure(header, view[position:])) is not None:
+                self._erasures.append(erasure)
         if run:
             self._append(view[run_position:], run)
         return is_complete
@@ -156,6 +162,12 @@ class LogWriter:
                 builder = BatchBuilder()
         if builder.count:
             self._append_new(builder.build(), self.end_offset)
+
+    def apply_erasures(self) -> None:
+        """Remove the records of the erasures that were copied."""
+        if self._erasures:
+            apply_erasures(self._open(), self._erasures)
+            self._erasures.clear()
 
     def committed_records(self) -> Iterator[Record]:
         """Yield the records that a consumer with ``read_committed`` gets. No transaction may be open."""

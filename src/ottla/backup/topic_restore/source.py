@@ -15,8 +15,9 @@ from ottla.backup.restore.selection import COORDINATOR_TOPICS
 from ottla.backup.restore.service_topics import Role, ServiceTopics
 from ottla.backup.store import BackupStore
 from ottla.backup.topic_restore.transactions import AbortedStarts, CommittedBatches
+from ottla.keys.erasure import Erasures, read_erasure
 from ottla.model import TopicPartition
-from ottla.records.batch import Codec
+from ottla.records.batch import Codec, iter_headers
 from ottla.records.reader import Record, read_records
 
 
@@ -36,20 +37,32 @@ class Source(Struct, frozen=True, kw_only=True):
     topics: Mapping[str, TopicState]
     plan: Plan
     aborted_starts: Mapping[TopicPartition, Sequence[int]]
+    erasures: Mapping[TopicPartition, Erasures]
     schemas_topic: str | None
 
     async def batches(self, partition: TopicPartition) -> AsyncGenerator[Batch, None]:
-        """Yield the committed records of a partition in order. Use it with ``aclosing``."""
+        """Yield the committed records of a partition in order, without erased ones. Use it with ``aclosing``.
+
+        The tombstone of an erasure is left out too: it would keep the key in the new topic forever.
+        """
         state = self.topics[partition.topic].partitions[partition.partition]
         offsets = range(state.start_offset, self.plan.partitions[partition].end_offset)
         committed = CommittedBatches(offsets, self.aborted_starts[partition])
+        erasures = self.erasures[partition]
         next_offset = offsets.start
         covering = self.journal.covering(state.log_id, offsets.start, offsets.stop)
         async with aclosing(self.store.read_slices(covering)) as slices:
             async for _, batches in slices:
                 for header, batch in committed.among(batches):
                     # The log may start within a batch.
-                    if records := [record for record in read_records(batch) if record.offset >= next_offset]:
+                    records = [record for record in read_records(batch) if record.offset >= next_offset]
+                    if erasures:
+                        records = [
+                            record
+                            for record in records
+                            if not erasures.covers(record.key, record.offset, tombstones_below=offsets.stop)
+                        ]
+                    if records:
                         yield Batch(records, header.codec, header.size)
                     next_offset = header.next_offset
 
@@ -69,6 +82,8 @@ async def cut_source(store: BackupStore, journal: Journal, target: Target, names
         if scan.partition.topic not in COORDINATOR_TOPICS
     }
 
+    erasures = {log_id: Erasures() for log_id in aborted}
+
     def is_needed(log_slice: Slice) -> bool:
         return not scans[log_slice.log_id].is_done
 
@@ -82,11 +97,14 @@ async def cut_source(store: BackupStore, journal: Journal, target: Target, names
             services.feed(scan.partition.topic, batches)
             if log_slice.log_id in aborted:
                 aborted[log_slice.log_id].feed(batches)
+                found = (read_erasure(header, batches[position:]) for position, header in iter_headers(batches))
+                erasures[log_slice.log_id].add(filter(None, found))
     plan = planner.finish()
     aborted_starts = {}
     for log_id, starts in aborted.items():
         scan = scans[log_id]
         planned = plan.partitions[scan.partition]
+        erasures[log_id].truncate(planned.end_offset)
         producer_ids = {marker.producer_id for marker in planned.new_markers if not marker.committed}
         parts = [part for part in scan.parts_open_at(planned.end_offset) if part.producer_id in producer_ids]
         aborted_starts[scan.partition] = starts.finish(part.start_offset for part in parts)
@@ -97,5 +115,6 @@ async def cut_source(store: BackupStore, journal: Journal, target: Target, names
         topics={topic.name: topic for topic in target.topics},
         plan=plan,
         aborted_starts=aborted_starts,
+        erasures={scans[log_id].partition: found for log_id, found in erasures.items()},
         schemas_topic=Role.SCHEMAS.value if Role.SCHEMAS.value in registries else min(registries, default=None),
     )

@@ -6,6 +6,8 @@ Behaviour:
   up. So a history never lacks an acknowledged record.
 - The request waits up to ``max_wait_ms`` for pending records of the key (``keys.history``), and then names the first in
   ``pending_offset``. It ignores those that were appended after its arrival, because a busy key always has one.
+- An erased key begins with the erasure's tombstone. A read that continues from an earlier offset gets that tombstone
+  even after its removal.
 - A response is limited in size and in work. ``next_offset`` continues it.
 """
 
@@ -129,7 +131,7 @@ def readable_log(partition: Partition) -> IndexedLog:
     require_key_index(partition.log)
     if not ledger.end_is_known:
         raise KafkaError(ErrorCode.OFFSET_NOT_AVAILABLE, "The new leader's high watermark has not caught up yet")
-    return IndexedLog(partition.log, ErrorCode.OFFSET_NOT_AVAILABLE)
+    return IndexedLog(partition.log, ErrorCode.OFFSET_NOT_AVAILABLE, high_watermark=partition.high_watermark)
 
 
 async def wait_decided(partition: Partition, batch: BatchHeader) -> None:

@@ -100,6 +100,18 @@ def _fetch_by_key(parts: Parts) -> Handler:
     )
 
 
+def _erase_key(parts: Parts) -> Handler:
+    from ottla.broker.handlers.erase_key import EraseKeyHandler
+
+    return EraseKeyHandler(partitions=parts.partitions)
+
+
+def _describe_erasures(parts: Parts) -> Handler:
+    from ottla.broker.handlers.describe_erasures import DescribeErasuresHandler
+
+    return DescribeErasuresHandler(partitions=parts.partitions, erasures=parts.erasures, node_id=parts.config.node_id)
+
+
 def _list_offsets(parts: Parts) -> Handler:
     from ottla.broker.handlers.list_offsets import ListOffsetsHandler
 
@@ -390,6 +402,8 @@ ROWS: Mapping[ApiKey, tuple[Build, str]] = {
     ApiKey.PRODUCE: (_produce, "records.produce"),
     ApiKey.FETCH: (_fetch, "records.fetch"),
     ApiKey.FETCH_BY_KEY: (_fetch_by_key, "records.fetch_by_key"),
+    ApiKey.ERASE_KEY: (_erase_key, "records.erase_key"),
+    ApiKey.DESCRIBE_ERASURES: (_describe_erasures, "records.describe_erasures"),
     ApiKey.LIST_OFFSETS: (_list_offsets, "records.list_offsets"),
     ApiKey.METADATA: (_metadata, "topics.metadata"),
     ApiKey.OFFSET_COMMIT: (_offset_commit, "offsets.commit"),

@@ -9,6 +9,8 @@ Before a segment is replaced, the log is flushed to the end of the cleaned part,
 checkpoint says so. Then recovery never takes the gaps that compaction leaves for lost records. The clean point moves
 when the replacement is durable.
 
+``rewrite`` runs a pass for an erasure (``eraser``) in the same way, on any log, beside the cleanings that are due.
+
 Retention of compacted logs (``compact,delete``, and the rest that DeleteRecords left of others) is done here and
 nowhere else: a log loses segments by cleaning or by retention, never by both at once.
 
@@ -20,7 +22,8 @@ import asyncio
 import errno
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
-from typing import Final
+from functools import partial
+from typing import Final, TypeAlias
 
 from msgspec import Struct
 
@@ -33,7 +36,7 @@ from ottla.runtime.clock import Clock
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
 from ottla.storage.compaction.cleanable_range import Cleanable, cleanable, cleaning_job, swap_in
-from ottla.storage.compaction.cleaner_protocol import Cleaned, Cleaning, CleaningOrder, Failed, Finished
+from ottla.storage.compaction.cleaner_protocol import Cleaned, Cleaning, CleaningJob, CleaningOrder, Failed, Finished
 from ottla.storage.errors import SHORTAGES
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore
@@ -46,6 +49,14 @@ FIRST_CHECK_DELAY_MS: Final = 1_000
 DEATHS_MAX: Final = 3
 """A log is set aside after its cleaning has ended the process this many times in a row."""
 DEATH_BACKOFF_S: Final = 1.0
+
+
+MakeJob: TypeAlias = Callable[[CleanerConfig, int], CleaningJob]
+"""Takes the settings and the time. It is called when the segments are durable, and can no longer change."""
+
+
+class CannotClean(Exception):
+    """A log cannot be rewritten now."""
 
 
 class Uncleanable(Struct, frozen=True, kw_only=True):
@@ -90,7 +101,7 @@ class LogCleaner:
         self._store = store
         self._partitions = partitions
         self._clock = clock
-        self._settings = settings
+        self.settings = settings
         self._supervisor: Supervisor
         self._running: set[asyncio.Task[None]] = set()
         self._idle: list[CleanerWorker] = []
@@ -108,14 +119,36 @@ class LogCleaner:
             found[directory] = found.get(directory, 0) + aside.log.size
         return found
 
+    def check_available(self, held: Log) -> None:
+        """Raise ``CannotClean`` unless ``rewrite`` can begin."""
+        self._forget_gone()
+        config = self.settings()
+        if not config.enabled or not config.threads:
+            raise CannotClean("the log cleaner is disabled (log.cleaner.enable, log.cleaner.threads)")
+        if (aside := self.uncleanable.get(held.topic_partition)) is not None:
+            raise CannotClean(f"the log cannot be cleaned until the broker restarts: {aside.reason}")
+        if held.cleaning is not None:
+            raise CannotClean("the log is being compacted")
+
+    async def rewrite(self, held: Log, make_job: MakeJob) -> None:
+        """Run a pass over sealed segments. Call ``check_available`` right before. Raises ``CannotClean``."""
+        worker = CleanerWorker()
+        held.cleaning = cleaning = Cleaning(worker.stop_cleaning)
+        try:
+            failure = await self._clean(held, held.active_segment.base_offset, make_job, worker, cleaning)
+        finally:
+            worker.close()
+        if failure is not None:
+            raise CannotClean(failure)
+
     # Choosing --------------------------------------------------------------------------------------------------------
 
     async def _run(self) -> None:
-        config = self._settings()
+        config = self.settings()
         await asyncio.sleep(min(FIRST_CHECK_DELAY_MS, config.backoff_ms) / 1000)
         try:
             while True:
-                config = self._settings()
+                config = self.settings()
                 if config.enabled:
                     await self._retain(config)
                     self._start_due(config)
@@ -138,7 +171,7 @@ class LogCleaner:
             worker = self._idle.pop() if self._idle else CleanerWorker()
             partition.log.cleaning = cleaning = Cleaning(worker.stop_cleaning)
             task = self._supervisor.spawn(
-                self._clean(partition.log, target, worker, cleaning), name=f"clean {partition.topic_partition}"
+                self._compact(partition.log, target, worker, cleaning), name=f"clean {partition.topic_partition}"
             )
             self._running.add(task)
             task.add_done_callback(self._running.discard)
@@ -201,37 +234,49 @@ class LogCleaner:
 
     # Cleaning --------------------------------------------------------------------------------------------------------
 
-    async def _clean(self, held: Log, target: Cleanable, worker: CleanerWorker, cleaning: Cleaning) -> None:
+    async def _compact(self, held: Log, target: Cleanable, worker: CleanerWorker, cleaning: Cleaning) -> None:
         try:
-            await self._attempt(held, target, worker, cleaning)
+            await self._clean(held, target.upper_offset, partial(self._compaction_job, held, target), worker, cleaning)
+        finally:
+            self._idle.append(worker)
+
+    def _compaction_job(self, held: Log, target: Cleanable, config: CleanerConfig, now_ms: int) -> CleaningJob:
+        return cleaning_job(held, target, config, now_ms, under_replicated=self._is_under_replicated(held))
+
+    async def _clean(
+        self, held: Log, upper: int, make_job: MakeJob, worker: CleanerWorker, cleaning: Cleaning
+    ) -> str | None:
+        """Run one pass below ``upper``, and handle its failure. Return the reason of that, or None."""
+        try:
+            await self._make_durable(held, upper)
+            if not cleaning.aborted:
+                await self._attempt(held, make_job, worker, cleaning)
             self._deaths.pop(held.topic_partition, None)
         except CleanerDied as error:
             await self._note_death(held, error, cleaning)
+            return str(error)
         except (KafkaError, ValueError) as error:
             self._set_aside(held, str(error))
+            return str(error)
         except OSError as error:
             worker.close()
             if error.errno in SHORTAGES:
                 log.warning("cleaning put off", partition=held.topic_partition, reason=error)
-                await asyncio.sleep(self._settings().backoff_ms / 1000)
+                await asyncio.sleep(self.settings().backoff_ms / 1000)
             elif not cleaning.aborted:
                 held.fail(error)
+            return str(error)
         except asyncio.CancelledError:
             worker.close()
             raise
         finally:
             held.cleaning = None
-            self._idle.append(worker)
+        return None
 
-    async def _attempt(self, held: Log, target: Cleanable, worker: CleanerWorker, cleaning: Cleaning) -> None:
-        await self._make_durable(held, target.upper_offset)
-        if cleaning.aborted:
-            return
-        config, started = self._settings(), self._clock.monotonic()
+    async def _attempt(self, held: Log, make_job: MakeJob, worker: CleanerWorker, cleaning: Cleaning) -> None:
+        config, started = self.settings(), self._clock.monotonic()
         order = CleaningOrder(
-            job=cleaning_job(
-                held, target, config, self._clock.now_ms(), under_replicated=self._is_under_replicated(held)
-            ),
+            job=make_job(config, self._clock.now_ms()),
             bytes_per_second_max=config.bytes_per_second_max / max(config.threads, 1),
             reserve_bytes=held.disk.reserve_bytes,
         )
@@ -244,9 +289,12 @@ class LogCleaner:
                         totals.bytes_written += segment.size
                         totals.records_read += segment.records_read
                         totals.records_kept += segment.records_kept
+                    case Finished() if order.job.erasing is not None:
+                        erased = totals.records_read - totals.records_kept
+                        log.info("records erased", partition=held.topic_partition, count=erased)
                     case Finished():
                         await asyncio.to_thread(self._settle, held, reply.end_offset, cleaning)
-                        self._report(held, target, reply, totals, self._clock.monotonic() - started)
+                        self._report(held, order.job, reply, totals, self._clock.monotonic() - started)
                     case Failed():
                         self._give_up(held, reply, cleaning)
 
@@ -302,7 +350,7 @@ class LogCleaner:
             self._set_aside(held, f"{error}, {deaths} times in a row")
         await asyncio.sleep(DEATH_BACKOFF_S * deaths)
 
-    def _report(self, held: Log, target: Cleanable, finished: Finished, totals: Totals, seconds: float) -> None:
+    def _report(self, held: Log, job: CleaningJob, finished: Finished, totals: Totals, seconds: float) -> None:
         status = self.status
         status.cleanings += 1
         status.bytes_read += totals.bytes_read
@@ -313,7 +361,7 @@ class LogCleaner:
         log.info(
             "log cleaned",
             partition=held.topic_partition,
-            dirty_from=target.first_dirty_offset,
+            dirty_from=job.first_dirty_offset,
             clean_to=finished.end_offset,
             keys=finished.keys,
             bytes_read=totals.bytes_read,

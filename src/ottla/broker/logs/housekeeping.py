@@ -51,6 +51,8 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
     """The longest timeout that a transaction can have."""
     lag_time_ms_max: int = 30_000
     """``replica.lag.time.max.ms``."""
+    on_key_indexes: Callable[["KeyIndexes"], None] = lambda indexes: None
+    """Called once, when the first topic has a key index."""
 
     def start(self, supervisor: Supervisor) -> None:
         config = self.config()
@@ -73,9 +75,15 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
         for name, interval_ms, duty in duties:
             supervisor.spawn(repeat(name, interval_ms, duty), name=f"housekeeping: {name}")
         if self.store.key_indexes is None:
-            self.store.on_first_key_index = partial(_start_key_indexer, supervisor)
+            self.store.on_first_key_index = partial(self._start_key_indexer, supervisor)
         else:
-            _start_key_indexer(supervisor, self.store.key_indexes)
+            self._start_key_indexer(supervisor, self.store.key_indexes)
+
+    def _start_key_indexer(self, supervisor: Supervisor, indexes: "KeyIndexes") -> None:
+        from ottla.broker.logs.key_indexer import start_key_indexer  # noqa: PLC0415 - only for topics with a key index
+
+        start_key_indexer(indexes, supervisor)
+        self.on_key_indexes(indexes)
 
     async def _unless_exhausted(self, checkpoint: Callable[[], Awaitable[None]]) -> None:
         """Each checkpoint frees its old file. A program that takes all free space would so get the last of it too."""
@@ -158,12 +166,6 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
 
     async def drop_overdue(self) -> None:
         self.close_overdue()
-
-
-def _start_key_indexer(supervisor: Supervisor, indexes: "KeyIndexes") -> None:
-    from ottla.broker.logs.key_indexer import start_key_indexer  # noqa: PLC0415 - only for topics with a key index
-
-    start_key_indexer(indexes, supervisor)
 
 
 async def repeat(name: str, interval_ms: int, duty: Callable[[], Awaitable[None]]) -> None:

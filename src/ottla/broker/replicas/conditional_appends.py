@@ -39,6 +39,7 @@ class ConditionalAppends:
     def __init__(self, partition_count: Callable[[], int]) -> None:
         self._partition_count = partition_count
         self._latest = LatestRecords()
+        self._erasure_count = 0
         self._postponed = PostponedBatches(POSTPONED_PRODUCERS_MAX)
         self._next_warning_ms = 0
 
@@ -100,6 +101,10 @@ class ConditionalAppends:
     ) -> Duplicate | None:
         indexed = IndexedLog(log, TRY_AGAIN, reads)
         keys = [condition.key for condition in conditions if condition.previous_index is None]
+        if log.key_index is not None and len(log.key_index.erasures.in_order) != self._erasure_count:
+            # A suspended search may have found a record that is erased now.
+            self._erasure_count = len(log.key_index.erasures.in_order)
+            self._latest = LatestRecords()
         latest = self._latest.find(indexed, keys)
         if latest is None:
             raise KafkaError(TRY_AGAIN, "The conditions of this batch need more reads; a retry continues them")

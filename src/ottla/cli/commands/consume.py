@@ -10,7 +10,7 @@ import click
 from msgspec import Struct
 
 from ottla.cli.connection import Connection, run_client
-from ottla.cli.options import HELP_NAMES, Number, complete_group, complete_topic, connection_options
+from ottla.cli.options import DECODINGS, HELP_NAMES, Number, complete_group, complete_topic, connection_options
 from ottla.cli.output.printing import Progress, say
 from ottla.cli.records.filters import Matches, compile_filters, literal_of
 from ottla.cli.records.schema_values import registry_option
@@ -36,7 +36,6 @@ Examples:
   ottla consume accounts -e --key ann          # the history of one key
   ottla consume accounts --key ann --latest    # only its latest record
 """
-DECODINGS: Final = ("auto", "text", "hex", "integer", "float", "msgpack", "protobuf")
 """``formats.display.decodings.Decoding``, which `--help` does not import."""
 _FILTER_REASON: Final = "no other member would get the records that it skips"
 NOT_FOR_SHARE_GROUPS: Final = {

@@ -1,4 +1,4 @@
-"""`ottla topic`: create, list, describe, alter, add-partitions, trim, restore, delete."""
+"""`ottla topic`: create, list, describe, alter, add-partitions, trim, erase, erasures, restore, delete."""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -7,6 +7,7 @@ import click
 
 from ottla.cli.connection import Connection, key_values, run_client
 from ottla.cli.options import (
+    DECODINGS,
     HELP_NAMES,
     Failure,
     Number,
@@ -22,6 +23,7 @@ from ottla.cli.output.printing import (
     YELLOW,
     Column,
     count_text,
+    moment,
     print_columns,
     print_data,
     print_table,
@@ -31,11 +33,13 @@ from ottla.cli.output.printing import (
     size_text,
     style,
 )
-from ottla.cli.output.rows import ConfigRow, CreatedRow, PartitionRow, TopicDescription, TopicRow, TrimRow
+from ottla.cli.output.rows import ConfigRow, CreatedRow, ErasureRow, PartitionRow, TopicDescription, TopicRow, TrimRow
+from ottla.cli.records.schema_values import registry_option
 from ottla.operations.rows import TierRow
 
 if TYPE_CHECKING:
     from ottla.client import ConfigValue, KafkaError, PartitionMetadata, TopicMetadata
+    from ottla.formats.display.decodings import Decoding
     from ottla.operations.changes.losses import Loss
 
 
@@ -71,11 +75,20 @@ TRIMS = (
     Column("START", lambda row: row.start_offset),
     Column("OFFSETS", lambda row: row.records),
 )
+ERASURES = (
+    Column("TOPIC", lambda row: row.topic),
+    Column("PARTITION", lambda row: row.partition),
+    Column("BROKER", lambda row: row.broker),
+    Column("REMAINING", lambda row: row.remaining),
+    Column("DEADLINE", lambda row: moment(row.deadline_ms)),
+    Column("OVERDUE", lambda row: row.overdue_ms > 0, if_any=True),
+    Column("REASON", lambda row: row.reason),
+)
 
 
 @click.group(name="topic", context_settings=HELP_NAMES)
 def command() -> None:
-    """Create, list, describe, alter, trim, restore and delete topics."""
+    """Create, list, describe, alter, trim, restore and delete topics, and erase keys."""
 
 
 @command.command()
@@ -245,6 +258,71 @@ def trim(
     confirm(f"Delete the records of {count_text(sum(row.records for row in rows), 'offset')}?", (), yes=yes)
     run_client(_trim(connection, rows))
     say(f"trimmed {name}")
+
+
+@command.command()
+@click.argument("name", shell_complete=complete_topic)
+@click.option("--key", required=True, help="The key as `ottla consume --key` takes it, without wildcards.")
+@click.option("--key-as", type=click.Choice(DECODINGS), help="How the key is decoded, as for `ottla consume`.")
+@registry_option
+@click.option("--wait", is_flag=True, help="Wait until every replica has removed the records from its files.")
+@yes_option
+@connection_options
+def erase(
+    name: str,
+    key: str,
+    key_as: "Decoding | None",
+    registry: str | None,
+    *,
+    wait: bool,
+    yes: bool,
+    connection: Connection,
+) -> None:
+    """Erase all records of one key in NAME, and its snapshot, permanently. Asks for confirmation.
+
+    The topic needs ottla.key.index=true, and you need Delete on it. Reads by key omit the records at once. A tombstone
+    with the key stays for consumers, and is removed within ottla.erasure.deadline.ms. Backups, mirrors and derived
+    topics keep their copies.
+    """
+    from ottla.cli.calls import erasure
+    from ottla.cli.records.display import DisplayOptions, Readable
+    from ottla.cli.records.filters import literal_of
+
+    printed = literal_of(key)
+    if printed is None:
+        raise click.BadParameter(
+            "it has wildcards; write *, ?, [ and a leading ~ as [*], [?], [[] and [~]", param_hint="--key"
+        )
+    readable = Readable(DisplayOptions(key_as=key_as, registry=registry), connection.config, "%k")
+    keys = run_client(erasure.stored_keys(connection, name, printed, readable))
+    confirm(f"Erase all records of the key {key} in {name} permanently?", (), yes=yes)
+    requested = run_client(erasure.erase(connection, name, keys))
+    topics = list(dict.fromkeys(each.topic for each in requested))
+    deadline = moment(max(each.deadline_ms for each in requested))
+    say(f"erased the key in {' and '.join(topics)}; no file will have it after {deadline}")
+    if wait:
+        run_client(erasure.wait(connection, topics, for_tombstones=False))
+        say("every replica has removed the records")
+
+
+@command.command()
+@click.argument("name", required=False, shell_complete=complete_topic)
+@click.option("--wait", is_flag=True, help="Wait until there is none, which includes the removal of the tombstones.")
+@connection_options
+@output_option(list[ErasureRow])
+def erasures(name: str | None, *, wait: bool, connection: Connection, output: str) -> None:
+    """List the replicas that have not finished erasing keys, of all topics or of NAME."""
+    from msgspec import convert
+
+    from ottla.cli.calls import erasure
+
+    if wait:
+        run_client(erasure.wait(connection, [name], for_tombstones=True))
+    statuses = [] if wait else run_client(erasure.describe(connection, name))
+    if statuses or output not in ("table", "wide"):
+        show_all(output, convert(statuses, list[ErasureRow], from_attributes=True), ERASURES)
+    else:
+        say("no erasure is unfinished")
 
 
 @command.command()

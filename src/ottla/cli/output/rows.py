@@ -70,6 +70,16 @@ class TrimRow(Struct, frozen=True, kw_only=True):
     records: int
 
 
+class ErasureRow(Struct, frozen=True, kw_only=True):
+    topic: str
+    partition: int
+    broker: int
+    remaining: str
+    deadline_ms: int | None
+    overdue_ms: int
+    reason: str
+
+
 class KeyRow(Struct, frozen=True, kw_only=True):
     name: str
     type: str

@@ -25,6 +25,7 @@ if TYPE_CHECKING:
         QuorumDescription,
     )
     from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue, ResourceKind
+    from ottla.client._admin.erasure import Erasure, ErasureStatus
     from ottla.client._admin.groups import GroupDescription, GroupListing
     from ottla.client._admin.security import Acl, AclFilter, QuotaEntity, ScramCredential, ScramMechanism
     from ottla.client._admin.share_groups import ShareGroupOffset
@@ -267,6 +268,29 @@ class Admin:
         from ottla.client._admin.key_history import only_record
 
         return await only_record(self.key_history(topic, key, partition=partition, latest_only=True))
+
+    async def erase_key(self, topic: str, key: bytes, *, snapshots: bool = True) -> "list[Erasure]":
+        """Erase all records of a key permanently; with ``snapshots``, also its snapshot of an ``EventStore``.
+
+        Reads by key omit them at once, and the replicas remove them by the deadline. Needs Delete on the topic. Raises
+        ``UnsupportedError`` without ``ottla.key.index=true``, or if a replica's broker cannot erase. After a timeout
+        the key may be erased: repeat the call.
+        """
+        from ottla.client._admin.erasure import erase_key
+
+        seconds = self._cluster.limits.request_seconds
+        return await erase_key(self._cluster, topic, key, snapshots=None if snapshots else False, seconds=seconds)
+
+    async def describe_erasures(
+        self, topic: str | None = None, *, brokers: Iterable[int] | None = None
+    ) -> "list[ErasureStatus]":
+        """Return the replicas that have not confirmed all erasures of a topic; an empty list if all have.
+
+        Without ``topic``, this covers all partitions of which one of ``brokers``, by default of all, has a replica.
+        """
+        from ottla.client._admin.erasure import describe_erasures
+
+        return await describe_erasures(self._cluster, topic, brokers)
 
     # ---- configurations ----------------------------------------------------------------------------------------------
 

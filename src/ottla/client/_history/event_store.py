@@ -30,6 +30,7 @@ from ottla.model.models import is_model
 if TYPE_CHECKING:
     from ssl import SSLContext
 
+    from ottla.client._admin.erasure import Erasure
     from ottla.client._security.sasl import Sasl, Tls
 
 
@@ -210,6 +211,19 @@ class EventStore(Generic[EventT]):
             parts[part.key] = part
         identified = identify(list(parts.values()))
         return await self._started().appender.append(identified) if identified else []
+
+    async def erase(self, key: Any) -> "list[Erasure]":
+        """Erase all events of a key and its snapshot, permanently. Loads omit them at once. The key can be used anew.
+
+        No replica's files have the key after the topic's ``ottla.erasure.deadline.ms``. This needs Delete on the topic,
+        and raises as ``Admin.erase_key`` does.
+        """
+        from ottla.client._admin.erasure import erase_key  # noqa: PLC0415 - few programs erase
+
+        data = (await self._codec.key(key)).key
+        snapshots = None if self._fold is None else True
+        cluster = self._started().topic.cluster
+        return await erase_key(cluster, self._name, data, snapshots=snapshots, seconds=self._seconds)
 
     async def _encode(self, append: Append[EventT]) -> KeyAppend:
         expected = self._version("expected", append.expected)

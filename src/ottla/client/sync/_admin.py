@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from ottla.client._admin.admin import OffsetSpec
     from ottla.client._admin.cluster import ClusterDescription, FeatureDescription, LogDirDescription, QuorumDescription
     from ottla.client._admin.configs import ConfigChange, ConfigResource, ConfigValue, ResourceKind
+    from ottla.client._admin.erasure import Erasure, ErasureStatus
     from ottla.client._admin.groups import GroupDescription, GroupListing
     from ottla.client._admin.security import Acl, AclFilter, QuotaEntity, ScramCredential, ScramMechanism
     from ottla.client._admin.share_groups import ShareGroupOffset
@@ -213,6 +214,24 @@ class Admin:
         Raises as ``key_history`` does, and ``IncompleteHistoryError`` if the key is in several partitions.
         """
         return self._portal.run(self._client.latest_record(topic, key, partition=partition))
+
+    def erase_key(self, topic: str, key: bytes, *, snapshots: bool = True) -> list[Erasure]:
+        """Erase all records of a key permanently; with ``snapshots``, also its snapshot of an ``EventStore``.
+
+        Reads by key omit them at once, and the replicas remove them by the deadline. Needs Delete on the topic. Raises
+        ``UnsupportedError`` without ``ottla.key.index=true``, or if a replica's broker cannot erase. After a timeout
+        the key may be erased: repeat the call.
+        """
+        return self._portal.run(self._client.erase_key(topic, key, snapshots=snapshots))
+
+    def describe_erasures(
+        self, topic: str | None = None, *, brokers: Iterable[int] | None = None
+    ) -> list[ErasureStatus]:
+        """Return the replicas that have not confirmed all erasures of a topic; an empty list if all have.
+
+        Without ``topic``, this covers all partitions of which one of ``brokers``, by default of all, has a replica.
+        """
+        return self._portal.run(self._client.describe_erasures(topic, brokers=brokers))
 
     def describe_config(self, topic: str) -> list[ConfigValue]:
         """Return the configuration of a topic."""

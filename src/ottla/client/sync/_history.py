@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from types import TracebackType, UnionType
     from typing import Any, Self
 
+    from ottla.client._admin.erasure import Erasure
     from ottla.client._cluster.cluster import RecoveryStrategy
     from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._history.events import Append, History, LoadedState, NewEvent
@@ -131,3 +132,11 @@ class EventStore(Generic[EventT]):
         Everything else is as in ``append``. ``ConflictError.key`` is the key that has another version.
         """
         return self._portal.run(self._client.append_many(appends))
+
+    def erase(self, key: Any) -> list[Erasure]:
+        """Erase all events of a key and its snapshot, permanently. Loads omit them at once. The key can be used anew.
+
+        No replica's files have the key after the topic's ``ottla.erasure.deadline.ms``. This needs Delete on the topic,
+        and raises as ``Admin.erase_key`` does.
+        """
+        return self._portal.run(self._client.erase(key))

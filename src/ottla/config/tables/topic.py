@@ -66,6 +66,9 @@ min.compaction.lag.ms | long | 0 | medium | cluster-wide | 0.. | active
     Minimum time before a record may be compacted.
 min.insync.replicas | int | 1 | medium | cluster-wide | 1.. | active
     Minimum number of in-sync replicas for a write with acks=all to succeed.
+ottla.erasure.deadline.ms | long | 172800000 | medium | cluster-wide | 1000.. | active
+    Time after which no replica's files have an erased key. Its records are removed at once; its tombstone stays for
+    half of this time, so that consumers see it.
 ottla.key.index | boolean | false | medium | cluster-wide | any | active
     Index the records by key, for conditional appends (the header ottla.expected.offset) and the history of a key.
 ottla.schema.validation | string | id | medium | cluster-wide | one id payload | active

@@ -3,7 +3,7 @@
 ``CleaningPass`` usually runs in another process than the broker, and never changes a file that is in use. A cleaned
 segment is durable under ``.cleaned`` names, beside the segments that it was made from. The log replaces them later
 (``Log.replace_segments``). ``records.cleaning`` decides which records stay. ``cleanable_range`` decides which logs
-are cleaned, and up to which offset.
+are cleaned, and up to which offset. An erasure is such a pass over some segments, with another rule and without a map.
 
 A batch with a damaged header or a wrong checksum raises ``CorruptLogError``. A batch that cannot be decompressed within
 the limit raises ``CorruptRecord``. In both cases its segment stays as it is.
@@ -11,10 +11,12 @@ the limit raises ``CorruptRecord``. In both cases its segment stays as it is.
 
 import os
 from collections.abc import Callable, Iterator
+from itertools import groupby
 from typing import Final
 
 from msgspec import Struct
 
+from ottla.keys.erasure import BatchEraser, Erasures
 from ottla.records.batch import (
     BATCH_OVERHEAD,
     CONTROL_FLAG,
@@ -73,7 +75,7 @@ class CleaningPass:
         self._disk = disk
         self._moved = moved
         self._aborted = list(job.aborted_above)
-        self._cleaner: BatchCleaner | None = None
+        self._cleaner: BatchCleaner | BatchEraser | None = None
         self._transactions = CleanedTransactions((), 0)
 
     def build_map(self) -> int:
@@ -83,8 +85,16 @@ class CleaningPass:
         """
         job = self.job
         self.drop_leftovers()
+        if job.erasing is not None:
+            self._cleaner = BatchEraser(
+                Erasures(job.erasing.erasures),
+                tombstones_below=job.erasing.tombstones_below,
+                log_start_offset=job.erasing.log_start_offset,
+                decompressed_bytes_max=job.decompressed_bytes_max,
+            )
+            return job.upper_offset
         for base, _ in job.segments:
-            self._aborted += Segment(self._disk, job.directory, base, 0, index_interval_bytes=0).txn_index.entries()
+            self._aborted += self._aborted_in(base)
         transactions = CleanedTransactions(self._aborted, job.first_dirty_offset)
         for slot, (base, size) in enumerate(job.segments):
             following = job.segments[slot + 1][0] if slot + 1 < len(job.segments) else job.upper_offset
@@ -107,6 +117,9 @@ class CleaningPass:
         )
         self._cleaner = BatchCleaner(rules, self.map, self._transactions)
         return self.map.latest_offset + 1
+
+    def _aborted_in(self, base: int) -> list[AbortedTransaction]:
+        return list(Segment(self._disk, self.job.directory, base, 0, index_interval_bytes=0).txn_index.entries())
 
     def drop_leftovers(self) -> None:
         """Remove the files of an earlier cleaning that was aborted. Recovery would conclude that no swap had begun."""
@@ -139,14 +152,21 @@ class CleaningPass:
                 time_index_size=sizes.get(segment_file(base, TIME_INDEX_SUFFIX), 0),
             )
             for base, size in self.job.segments
-            if base <= self.map.latest_offset
         ]
-        return group_segments(
-            segments,
-            size_max=self.job.segment_bytes,
-            index_size_max=self.job.segment_index_bytes,
-            upper_offset=self.job.upper_offset,
-        )
+        if self.job.erasing is None:
+            chosen = {base for base, _ in self.job.segments if base <= self.map.latest_offset}
+        else:
+            chosen = set(self.job.erasing.offsets)
+        groups = []
+        for is_chosen, neighbours in groupby(segments, key=lambda segment: segment.base_offset in chosen):
+            if is_chosen:
+                groups += group_segments(
+                    list(neighbours),
+                    size_max=self.job.segment_bytes,
+                    index_size_max=self.job.segment_index_bytes,
+                    upper_offset=self.job.upper_offset,
+                )
+        return groups
 
     def clean(self, group: list[SegmentExtent]) -> CleanedSegment:
         """Write the cleaned segment of a group, durably.
@@ -183,6 +203,10 @@ class CleaningPass:
                 elif result is not None:
                     out.add(read_header(result), result)
         out.write()
+        if self.job.erasing is not None:
+            # Every transaction keeps its batches and its marker.
+            for extent in group:
+                self._transactions.retained += self._aborted_in(extent.base_offset)
         for aborted in self._transactions.retained:
             assert isinstance(aborted, AbortedTransaction)
             cleaned.txn_index.append(aborted)

@@ -8,6 +8,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.keys.erasure_request import Erasure
 from ottla.model.disk_reserve import AUTOMATIC
 from ottla.records.last_record import LastRecord
 from ottla.storage.segments.txn_index import AbortedTransaction
@@ -27,6 +28,16 @@ class Cleaning:
         if not self.aborted:
             self.aborted = True
             self._on_aborted()
+
+
+class Erasing(Struct, frozen=True, kw_only=True):
+    """Makes a pass remove erased records instead of compacting (``keys.erasure.BatchEraser``)."""
+
+    erasures: list[Erasure]
+    tombstones_below: int
+    log_start_offset: int
+    offsets: list[int]
+    """One in each segment to rewrite. In a job, these are the base offsets."""
 
 
 class CleaningJob(Struct, frozen=True, kw_only=True):
@@ -52,6 +63,7 @@ class CleaningJob(Struct, frozen=True, kw_only=True):
     decompressed_bytes_max: int
     under_replicated: bool = False
     key_index: bool = False
+    erasing: Erasing | None = None
 
 
 class CleanedSegment(Struct, frozen=True, kw_only=True):

@@ -4,6 +4,10 @@ from bisect import bisect_left, insort
 from collections.abc import Iterator
 from typing import Final
 
+from msgspec import UNSET
+
+from ottla.keys.erasure import read_erasure
+from ottla.keys.erasure_request import Erasure
 from ottla.records.batch import BATCH_OVERHEAD, MAGIC, BatchHeader, iter_headers, read_header, verify_crc
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import read_body
@@ -36,6 +40,7 @@ class Buffer:
         self.end = offset
         self.count = 0
         self.contiguous_from = 0
+        self.erasures: list[Erasure] = []
         self.end_position = position
         self._start_position = position
         self._last_header = b""
@@ -52,7 +57,12 @@ class Buffer:
             base_offset=self.segment.base_offset, end_position=self.end_position, last_header=self._last_header
         )
         return RunHeader(
-            start=self.start, end=self.end, count=self.count, contiguous_from=self.contiguous_from, anchors=(anchor,)
+            start=self.start,
+            end=self.end,
+            count=self.count,
+            contiguous_from=self.contiguous_from,
+            anchors=(anchor,),
+            erasures=tuple(self.erasures) or UNSET,
         )
 
     def add(self, batch: memoryview, header: BatchHeader, body: bytes | None = None) -> int:
@@ -62,8 +72,10 @@ class Buffer:
             entries = entries_of(batch, header, body, self.end_position)
             self._unsorted += entries
             self.count += len(entries)
+        elif (erasure := read_erasure(header, batch)) is not None:
+            self.erasures.append(erasure)
         self._skip_to(header.base_offset)
-        if header.record_count <= header.last_offset_delta:
+        if header.was_compacted:
             self.contiguous_from = header.next_offset
         self.end = header.next_offset
         self.end_position += header.size
@@ -109,6 +121,10 @@ class Buffer:
         if len(window) < max(header.size, BATCH_OVERHEAD):
             raise CorruptRecord("the file ends within a batch")
         return memoryview(window)
+
+    def erasures_from(self, offset: int) -> list[Erasure]:
+        """Return the erasures whose markers are at ``offset`` or above."""
+        return self.erasures[bisect_left(self.erasures, offset, key=lambda erasure: erasure.offset + 1) :]
 
     def between(self, low: bytes, high: bytes, *, reverse: bool) -> Iterator[bytes]:
         """Iterate over the entries between two bounds."""

@@ -18,7 +18,6 @@ from ottla.records.crc import crc32c
 from ottla.records.outline import record_ends
 from ottla.records.scan import scan, slices
 
-HASH_BYTES: Final = 8
 ENTRY: Final = Struct(">8sQIIII")
 ENTRY_BYTES: Final = ENTRY.size
 _BOUND: Final = Struct(">8sQ")
@@ -42,9 +41,9 @@ def entries_of(batch: memoryview, header: BatchHeader, body: bytes, position: in
     ]
 
 
-def bound(key: bytes, offset: int) -> bytes:
-    """Return bytes that sort above the key's entries below ``offset``, and below its other entries."""
-    return _BOUND.pack(hash_key(key), offset)
+def bound(hashed: bytes, offset: int) -> bytes:
+    """Return bytes that sort above a hash's entries below ``offset``, and below its other entries."""
+    return _BOUND.pack(hashed, offset)
 
 
 def position_of(entries: bytes, target: bytes) -> int:

@@ -11,11 +11,14 @@ whose last offset is in its range. All methods belong to the event loop's thread
 """
 
 from bisect import bisect_left, insort
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
+from functools import partial
 from operator import attrgetter
 from typing import Final, Protocol, TypeAlias
 
+from ottla.keys.erasure import Erasures, is_of, key_hash
+from ottla.keys.erasure_request import Erasure
 from ottla.records.batch import BatchHeader
 from ottla.runtime.logging import get_logger
 from ottla.storage.disk import Bytes
@@ -49,6 +52,9 @@ class Scheduler(Protocol):
     def account(self, index: "KeyIndex", entries: int) -> None:
         """Record that the index buffers this many more entries, or fewer. If more, this may call ``evict``."""
 
+    def found_erasure(self) -> None:
+        """Record that ``erasures`` of an index has grown."""
+
     def forget(self, index: "KeyIndex") -> None:
         """Make no more calls: the index is closed."""
 
@@ -68,6 +74,10 @@ class KeyIndex:
         self._write_failure: str | None = None
         """Why no runs are written until ``retry``."""
         self._merge_lacks_space = False
+        self.erasures = Erasures()
+        """Those of the log's markers. Some may be missing unless the index is ``ready``."""
+        for run in runs:
+            self._add_erasures(run.erasures)
 
     # Lookups ---------------------------------------------------------------------------------------------------------
 
@@ -76,47 +86,62 @@ class KeyIndex:
         """True if the whole log is indexed."""
         return not self._gaps()
 
-    def contiguous_from(self) -> int:
-        """Return an offset from which compaction has removed no record; 0 if it never has. Raises as lookups do."""
+    def require_ready(self) -> None:
+        """Raise ``KeyIndexNotReady`` unless the whole log is indexed."""
         if self._gaps():
             raise self._not_ready()
+
+    def contiguous_from(self) -> int:
+        """Return an offset from which compaction has removed no record; 0 if it never has. Raises as lookups do."""
+        self.require_ready()
         return max((part.contiguous_from for part in self._parts), default=0)
 
     def oldest_first(self, key: bytes, start: int = 0, end: int | None = None) -> Iterator[KeyedRecord]:
-        """Iterate over the key's records with offsets in ``[start, end)``, including uncommitted and aborted ones.
+        """Iterate over the key's records with offsets in ``[start, end)``, also uncommitted, aborted and erased.
 
         The iterator is valid until the next ``await`` or append. Each step may raise ``KeyIndexNotReady``, and
         ``KafkaError`` if the log cannot be read.
         """
-        return self._look_up(key, start, end, self.reader(), reverse=False)
+        return self._look_up(key_hash(key), key.__eq__, start, end, self.reader(), reverse=False)
 
     def newest_first(
-        self, key: bytes, end: int | None = None, *, reader: HitReader | None = None
+        self, key: bytes, end: int | None = None, *, start: int = 0, reader: HitReader | None = None
     ) -> Iterator[KeyedRecord]:
         """Iterate as ``oldest_first`` does, but backwards from below ``end``."""
-        return self._look_up(key, 0, end, reader or self.reader(), reverse=True)
+        return self._look_up(key_hash(key), key.__eq__, start, end, reader or self.reader(), reverse=True)
+
+    def first_of(self, erasure: Erasure, start: int, end: int) -> KeyedRecord | None:
+        """Return the first record in ``[start, end)`` that has the key of an erasure. Raises as lookups do."""
+        hits = self._look_up(erasure.key_hash, partial(is_of, erasure), start, end, self.reader(), reverse=False)
+        return next(hits, None)
 
     def reader(self) -> HitReader:
         """Return a reader with which several lookups share decompressed batches, until the next ``await`` or append."""
         return HitReader(self._log)
 
     def _look_up(
-        self, key: bytes, start: int, end: int | None, reader: HitReader, *, reverse: bool
+        self,
+        hashed: bytes,
+        is_key: Callable[[bytes], bool],
+        start: int,
+        end: int | None,
+        reader: HitReader,
+        *,
+        reverse: bool,
     ) -> Iterator[KeyedRecord]:
-        if self._gaps():
-            raise self._not_ready()
+        self.require_ready()
         start = max(start, self._log.local_start_offset)
         end = self._log.log_end_offset if end is None else end
         if start >= end:
             return
-        low = bound(key, start)
-        high = bound(key, end)
+        low = bound(hashed, start)
+        high = bound(hashed, end)
         parts = [part for part in self._parts if part.end > start]
         for part in reversed(parts) if reverse else parts:
             try:
                 for entry in part.between(low, high, reverse=reverse):
                     hit = reader.read(entry)
-                    if hit.record.key == key:
+                    if is_key(hit.record.key or b""):
                         yield hit
             except (DamagedRun, WrongEntry) as error:
                 self._rebuild(part, error)
@@ -168,6 +193,7 @@ class KeyIndex:
         try:
             for run in self._files.adopt_staged(cleaned.base_offset, end):
                 insort(self._parts, run, key=_start)
+                self._add_erasures(run.erasures)
         except OSError as error:
             _log.warning("rebuilding the key index of a cleaned segment", path=cleaned.log_path, reason=error)
 
@@ -176,11 +202,21 @@ class KeyIndex:
         while self._parts and self._parts[0].end <= self._log.local_start_offset:
             self._remove(self._parts[0])
 
+    def record_truncation(self, offset: int) -> None:
+        """Forget the records from ``offset`` on, which are about to be deleted."""
+        self.drop(offset, self._log.log_end_offset)
+        self.erasures.truncate(offset)
+
     def drop(self, start: int, end: int) -> None:
         """Drop the parts that have offsets in ``[start, end)``."""
         for part in [part for part in self._parts if part.start < end and part.end > start]:
             self._remove(part)
         self._scheduler.wake(self)
+
+    def _add_erasures(self, erasures: Sequence[Erasure]) -> None:
+        if erasures:
+            self.erasures.add(erasures)
+            self._scheduler.found_erasure()
 
     def _rebuild(self, part: Part, reason: Exception) -> None:
         _log.warning("rebuilding a part of the key index", reason=reason)
@@ -208,6 +244,8 @@ class KeyIndex:
     def _record_growth(self, buffer: Buffer, previous_end: int, previous_count: int) -> None:
         if buffer.start == previous_end < buffer.end:
             insort(self._parts, buffer, key=_start)
+        if buffer.erasures:
+            self._add_erasures(buffer.erasures_from(previous_end))
         if buffer.is_full:
             self._spill(buffer)
         self._scheduler.account(self, buffer.count - previous_count)

@@ -8,6 +8,8 @@ from collections.abc import Iterator, Sequence
 from itertools import accumulate, groupby
 from typing import Final
 
+from msgspec import UNSET
+
 from ottla.storage.keys.entries import ENTRY_BYTES, position_of, split
 from ottla.storage.keys.runs import Run, RunHeader, RunWriter
 from ottla.storage.keys.source import Anchor, Source, ends_sealed_segment
@@ -63,6 +65,7 @@ def merged_header(runs: Sequence[Run]) -> RunHeader:
         count=entry_count(runs),
         contiguous_from=max(run.contiguous_from for run in runs),
         anchors=tuple(anchors.values()),
+        erasures=tuple(erasure for run in runs for erasure in run.erasures) or UNSET,
     )
 
 

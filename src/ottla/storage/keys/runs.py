@@ -10,13 +10,15 @@ import struct
 from collections.abc import Iterator
 from typing import Final, Literal, Self
 
-from msgspec import DecodeError, Struct, msgpack
+from msgspec import UNSET, DecodeError, Struct, UnsetType, msgpack
 
+from ottla.keys.erasure import HASH_BYTES
+from ottla.keys.erasure_request import Erasure
 from ottla.records.crc import crc32c
 from ottla.storage.disk import Disk
 from ottla.storage.errors import SHORTAGES
 from ottla.storage.file_names import KEY_INDEX_SUFFIX, segment_file
-from ottla.storage.keys.entries import ENTRY_BYTES, HASH_BYTES, position_of, split
+from ottla.storage.keys.entries import ENTRY_BYTES, position_of, split
 from ottla.storage.keys.source import Anchor
 from ottla.storage.segments.file_region import FileHandle
 
@@ -35,6 +37,8 @@ class RunHeader(Struct, frozen=True, kw_only=True):
     contiguous_from: int
     """From this offset on, every offset of the range has a record. It is 0 unless compaction has removed some."""
     anchors: tuple[Anchor, ...]
+    erasures: tuple[Erasure, ...] | UnsetType = UNSET
+    """Left out if there are none, so that the header is that of Ottla 0.4.0."""
 
     def file_name(self) -> str:
         return segment_file(self.start, f".{self.end}{KEY_INDEX_SUFFIX}")
@@ -83,6 +87,10 @@ class Run:
     @property
     def contiguous_from(self) -> int:
         return self.header.contiguous_from
+
+    @property
+    def erasures(self) -> tuple[Erasure, ...]:
+        return self.header.erasures or ()
 
     @property
     def block_count(self) -> int:

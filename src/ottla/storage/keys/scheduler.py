@@ -31,6 +31,7 @@ class KeyIndexes:
         self.deleted_files = DeletedFiles(disk)
         self.on_work: Callable[[], None] | None = None
         """Called when there may be new work."""
+        self.on_erasure: Callable[[], None] | None = None
         self._buffer_bytes_max = buffer_bytes_max
         self._buffered: dict[KeyIndex, int] = {}
         self._filling: dict[KeyIndex, None] = {}
@@ -75,6 +76,10 @@ class KeyIndexes:
         self._writing[index] = None
         if self.on_work is not None:
             self.on_work()
+
+    def found_erasure(self) -> None:
+        if self.on_erasure is not None:
+            self.on_erasure()
 
     def retry_later(self, index: KeyIndex) -> None:
         self._failed[index] = None

@@ -15,6 +15,7 @@ import pytest
 from msgspec.structs import replace
 
 from ottla.broker.coordinators.machine_driver import ProducerMarker
+from ottla.broker.handlers.erase_key import EraseKeyHandler
 from ottla.broker.handlers.fetch_by_key import FetchByKeyHandler
 from ottla.broker.handlers.produce import ProduceHandler
 from ottla.broker.replicas import append_rules
@@ -22,6 +23,7 @@ from ottla.broker.replicas.isolation import Isolation
 from ottla.broker.replicas.leader_hints import LeaderHints
 from ottla.config.log import LogConfig
 from ottla.keys import keyed_log
+from ottla.metadata.features import KEY_INDEX, broker_features
 from ottla.model.murmur2 import murmur2
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred
@@ -33,6 +35,7 @@ from ottla.records.validate import Origin
 from ottla.transactions.verification import Asker
 from ottla.wire.conditions import EXPECTED_OFFSET_HEADER, REQUIRES_INDEX_TAG, Conflict, parse_conflict
 from ottla.wire.errors import ErrorCode, KafkaError
+from ottla.wire.messages.erase_key_request import EraseKeyRequest
 from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest, KeyPartition
 from ottla.wire.messages.produce_request import PartitionProduceData, ProduceRequest, TopicProduceData
 
@@ -559,3 +562,31 @@ async def test_a_batch_is_refused_if_the_index_would_not_decompress_it(make_topi
     raw = batch(event(b"a", value=bytes(2000)), codec=Codec.ZSTD)
     assert (await make_topic().produce(raw)).error_code == ErrorCode.INVALID_RECORD
     assert (await make_topic(key_index=False, cleanup_policy=("compact",)).produce(raw)).error_code == ErrorCode.NONE
+
+
+def erase(topic: Topic, key: bytes, *, follower_features: tuple[object, ...] = broker_features()) -> asyncio.Task:
+    brokers = {1: SimpleNamespace(features=broker_features()), FOLLOWER: SimpleNamespace(features=follower_features)}
+    image = SimpleNamespace(brokers=brokers, partition=topic.bench.partitions.image.partition)
+    handler = EraseKeyHandler(partitions=SimpleNamespace(image=image, get=topic.bench.partitions.get))
+    return asyncio.create_task(handler.handle(CONTEXT, EraseKeyRequest(topic="accounts", key=key, partitions=[0])))
+
+
+async def test_an_erasure_hides_records_when_it_is_committed_and_refuses_stale_writers_at_once(make_topic) -> None:
+    topic = make_topic(isr=(1, FOLLOWER))
+    topic.append(event(b"a"))
+    topic.replicate()
+    erasing = erase(topic, b"a")
+    assert await is_waiting(erasing)
+    assert await topic.history(b"a") == [(0, b"v")]
+    with pytest.raises(KafkaError, match="expected 0, actual 1"):
+        topic.append(event(b"a", 0))
+    topic.replicate()
+    assert [(result.error_code, result.offset) for result in (await erasing).partitions] == [(0, 1)]
+    assert await topic.history(b"a") == [(1, None)]
+
+
+async def test_an_erasure_is_refused_if_a_replica_would_ignore_it(make_topic) -> None:
+    topic = make_topic(isr=(1, FOLLOWER))
+    [result] = (await erase(topic, b"a", follower_features=(KEY_INDEX,))).partitions
+    assert result.error_code == ErrorCode.UNSUPPORTED_VERSION
+    assert topic.partition.log.log_end_offset == 0

@@ -12,8 +12,8 @@ import pytest
 from harness import seeds
 from harness.console_api import ConsoleApi, console_api
 from harness.displayed_records import as_a_producer_writes, on_the_page, random_document, random_piece, random_text
-from ottla.cli.commands.consume import DECODINGS
 from ottla.cli.main import run
+from ottla.cli.options import DECODINGS
 from ottla.client.sync import Producer
 from ottla.console.records import proto_uploads
 from ottla.formats import AvroSerializer, JsonSerializer, ProtobufSerializer

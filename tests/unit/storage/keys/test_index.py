@@ -137,6 +137,7 @@ def test_partitions_share_one_limit_on_memory_and_keep_no_files_open(broker: Bro
 
 def test_keys_with_the_same_hash_are_kept_apart(broker: Broker, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(entries, "hash_key", lambda _: b"\xff" * 16)
+    monkeypatch.setattr("ottla.keys.erasure.mmh3_x64_128_digest", lambda _: b"\xff" * 16)
     log = broker.start(memory_bytes=0)
     append(log, b"a", b"b", b"a")
     assert [offsets(log, key) for key in (b"a", b"b", b"c")] == [[0, 2], [1], []]

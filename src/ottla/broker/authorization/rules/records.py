@@ -14,8 +14,12 @@ from ottla.wire.conditions import withhold_offset
 from ottla.wire.errors import ErrorCode
 from ottla.wire.messages.delete_records_request import DeleteRecordsRequest, DeleteRecordsTopic
 from ottla.wire.messages.delete_records_response import DeleteRecordsPartitionResult, DeleteRecordsTopicResult
+from ottla.wire.messages.describe_erasures_request import DescribeErasuresRequest
+from ottla.wire.messages.describe_erasures_response import DescribeErasuresResponse
 from ottla.wire.messages.describe_producers_request import DescribeProducersRequest, TopicRequest
 from ottla.wire.messages.describe_producers_response import PartitionResponse, TopicResponse
+from ottla.wire.messages.erase_key_request import EraseKeyRequest
+from ottla.wire.messages.erase_key_response import EraseKeyResponse, EraseKeyResult
 from ottla.wire.messages.fetch_by_key_request import FetchByKeyRequest
 from ottla.wire.messages.fetch_by_key_response import FetchByKeyResponse, KeyPartitionData
 from ottla.wire.messages.fetch_request import FetchRequest
@@ -95,6 +99,29 @@ def fetch_by_key(access: Access, request: FetchByKeyRequest, handle: Handle) -> 
         return FetchByKeyResponse(partitions=refused)
     result = handle(request)
     return amend(result, check_again) if inspect.isawaitable(result) else result
+
+
+def erase_key(access: Access, request: EraseKeyRequest, handle: Handle) -> Any:
+    """Delete on the topic."""
+    denial = access.check(Operation.DELETE, topic(request.topic))
+    if denial is None:
+        return handle(request)
+    refused = [
+        EraseKeyResult(partition_index=index, error_code=denial.code, error_message=denial.message)
+        for index in request.partitions
+    ]
+    return EraseKeyResponse(partitions=refused)
+
+
+def describe_erasures(access: Access, request: DescribeErasuresRequest, handle: Handle) -> Any:
+    """Describe on each topic. The others are left out."""
+
+    def hide(response: DescribeErasuresResponse) -> None:
+        response.replicas = [
+            replica for replica in response.replicas if access.allows(Operation.DESCRIBE, topic(replica.topic))
+        ]
+
+    return amend(handle(request), hide)
 
 
 def list_offsets(access: Access, request: ListOffsetsRequest, handle: Handle) -> Any:
