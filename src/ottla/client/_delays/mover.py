@@ -11,7 +11,7 @@ Invariants:
 import asyncio
 from collections import deque
 from collections.abc import Collection, Sequence
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from math import inf
 from typing import Final
 
@@ -93,6 +93,7 @@ class _Level:
 
     def __init__(self) -> None:
         self.records: deque[_Waiting] = deque()
+        self.has_moved = False
         self.size = 0
         self.committed = 0
         self.deleted = 0
@@ -112,13 +113,20 @@ class _Level:
         while self.records and self.records[0].leaves_ms <= now_ms:
             taken.append(self.records.popleft())
             self.size -= taken[-1].size
+            self.has_moved = True
         return taken
 
 
 class Mover(RebalanceListener):
-    """One member of the group that delivers the delayed records of ``target``."""
+    """One member of the group that delivers the delayed records of ``target``.
 
-    def __init__(self, cluster: Cluster, producer: Producer, target: str) -> None:
+    ``first_move`` is held during the first move from each assigned level, which may repeat that of a crashed mover.
+    """
+
+    def __init__(
+        self, cluster: Cluster, producer: Producer, target: str, *, first_move: asyncio.Lock | None = None
+    ) -> None:
+        self._first_move = first_move or asyncio.Lock()
         self._cluster = cluster
         self._producer = producer
         self._target = target
@@ -173,8 +181,12 @@ class Mover(RebalanceListener):
 
     async def _move(self) -> None:
         async with self._moving:
-            await self._write(await self._take_leaving())
-            await self._commit()
+            new_levels = [level for level in self._levels.values() if not level.has_moved]
+            records = await self._take_leaving()
+            is_first = any(level.has_moved for level in new_levels)
+            async with self._first_move if is_first else nullcontext():
+                await self._write(records)
+                await self._commit()
             if self._loop.time() >= self._deleted_at + DELETE_SECONDS:
                 await self._delete_moved(self._levels)
             self._limit_fetching()

@@ -24,12 +24,12 @@ RESTART_SECONDS: Final = (0.5, 15.0)
 Work = Callable[[], Awaitable[None]]
 
 
-async def deliver_delayed(cluster: Cluster, target: str) -> None:
+async def deliver_delayed(cluster: Cluster, target: str, *, first_move: asyncio.Lock | None = None) -> None:
     """Move the delayed records of ``target`` until the task is cancelled. Raises ``KafkaError``."""
     # A member that cannot write would keep its levels from those that can.
     await require_mover_rights(cluster, target, reads_target=False)
     async with moving_producer(cluster) as producer:
-        await Mover(cluster, producer, target).run()
+        await Mover(cluster, producer, target, first_move=first_move).run()
 
 
 async def watch_delay_topics(cluster: Cluster, work: Mapping[str, Work]) -> None:

@@ -34,6 +34,7 @@ from ottla.runtime.backoff import Backoff
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
 
+FIRST_MOVE_SECONDS: Final = 5.0
 _EMPTY: Final = ((RETRY_HEADER, None),)
 """The headers of a record that is no job. Accepting it makes Apache Kafka store the group's start offset."""
 
@@ -47,6 +48,7 @@ class DelayedJobs:
         self._group_id = fetcher.settings.group_id
         self._producer: Producer | None = None
         self._preparing = asyncio.Lock()
+        self._first_move = asyncio.Lock()
         self._prepared: set[str] = set()
         self._refused_until: dict[str, float] = {}
         """By topic. A topic stays in it from the first refusal to the next stored retry."""
@@ -55,7 +57,7 @@ class DelayedJobs:
     async def __aenter__(self) -> Self:
         work: dict[str, Work] = {}
         for topic in self._fetcher.settings.topics:
-            work[topic] = partial(deliver_delayed, self._cluster, topic)
+            work[topic] = partial(deliver_delayed, self._cluster, topic, first_move=self._first_move)
             work[retry_topic(self._group_id, topic)] = partial(self._receive_retries, topic)
         self._watching = Supervisor().spawn(watch_delay_topics(self._cluster, work), name="delay topics")
         return self
@@ -69,6 +71,19 @@ class DelayedJobs:
         finally:
             if self._producer is not None:
                 await self._producer.close(flush=False)
+
+    @property
+    def is_making_first_move(self) -> bool:
+        return self._first_move.locked()
+
+    async def wait_for_first_move(self) -> None:
+        """Wait until a move that may be a repetition is committed, or seems stuck.
+
+        A job that crashed the worker before that commit would be moved again, with its whole batch, without end.
+        """
+        with suppress(TimeoutError):
+            async with asyncio.timeout(FIRST_MOVE_SECONDS), self._first_move:
+                pass
 
     async def store_retry(
         self, job: ShareRecord[bytes, bytes], *, delay_ms: float, attempts: int = 0, tries: int = 0, crashes: int = 0
@@ -126,7 +141,8 @@ class DelayedJobs:
         try:
             async with moving_producer(self._cluster) as producer, asyncio.TaskGroup() as group:
                 await self._fix_start_offset(producer, partition)
-                group.create_task(Mover(self._cluster, producer, name).run(), name=f"mover of {name}")
+                mover = Mover(self._cluster, producer, name, first_move=self._first_move)
+                group.create_task(mover.run(), name=f"mover of {name}")
                 await self._delete_finished(partition)
         finally:
             self._fetcher.remove_source(name)

@@ -165,6 +165,8 @@ class Worker:
                 self._log.suspect(job, self._schedule.limits)
                 # The jobs before it would be delivered again if it crashed the worker before they are confirmed.
                 await self._flush()
+            if self._delayed.is_making_first_move:
+                await self._delayed.wait_for_first_move()
             has_waited = is_suspect or job.started_at - job.acquired_at > PROMPT_SECONDS
             if has_waited and self._discard_if_lost(job):
                 self._forget(job)
