@@ -337,7 +337,8 @@ class Worker:
             crashes=handover.crashes,
         )
         if is_stored:
-            self._fetcher.acknowledge(job.lock, AckType.ACCEPT)
+            # It ends the delivery as an acceptance does, but health checks do not take it for progress.
+            self._fetcher.acknowledge(job.lock, AckType.GAP)
             if job.must_be_stored:
                 await self._flush()
             self._schedule.stored(job)

@@ -5,7 +5,8 @@ from typing import Final
 
 from ottla.shares.delivery.acknowledgements import AcknowledgeType
 
-_COMPLETING: Final = frozenset((AcknowledgeType.ACCEPT, AcknowledgeType.REJECT, AcknowledgeType.GAP))
+_COMPLETING: Final = frozenset((AcknowledgeType.ACCEPT, AcknowledgeType.REJECT))
+"""A gap is not: with it, Ottla's worker ends a job that it has stored for a retry."""
 DEFAULT_LOCK_MS: Final = 30_000
 
 

@@ -15,7 +15,13 @@ def waiting_clock() -> ProgressClock:
 
 
 @pytest.mark.parametrize(
-    ("kind", "waited_ms"), [(AcknowledgeType.ACCEPT, 0), (AcknowledgeType.RELEASE, 4000), (AcknowledgeType.RENEW, 4000)]
+    ("kind", "waited_ms"),
+    [
+        (AcknowledgeType.ACCEPT, 0),
+        (AcknowledgeType.RELEASE, 4000),
+        (AcknowledgeType.RENEW, 4000),
+        (AcknowledgeType.GAP, 4000),
+    ],
 )
 def test_only_a_completed_record_is_progress(kind: AcknowledgeType, waited_ms: int) -> None:
     clock = waiting_clock()
