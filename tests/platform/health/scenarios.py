@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import shutil
+import threading
 import time
 from collections.abc import Callable
 from contextlib import ExitStack
@@ -366,14 +367,15 @@ def queue_with_hanging_worker(scene: Scene) -> str:
     return "hung"
 
 
-def queue_in_an_outage(scene: Scene) -> str:
+def queue_with_hanging_handler(scene: Scene) -> str:
     """The worker holds a job and renews its lock, while others wait."""
-    queue(scene, "renewing", 5)
-    options: dict[str, Any] = {"acknowledgement_mode": "explicit", "acquire_mode": "record_limit"}
-    consumer = ShareConsumer(scene.bootstrap, group="renewing", topics=["renewing"], **options)
-    (record,) = scene.faults.enter_context(consumer).get_many(1, seconds=90)
-    consumer.acknowledge(record, "renew")
-    consumer.commit()
+    consumer = scene.faults.enter_context(queue(scene, "renewing", 5))
+    is_over = threading.Event()
+    worker = threading.Thread(target=consumer.run, args=(lambda _: is_over.wait(),), kwargs={"concurrency": 1})
+    worker.start()
+    scene.faults.callback(worker.join)
+    scene.faults.callback(consumer.stop)
+    scene.faults.callback(is_over.set)
     return "renewing"
 
 
@@ -510,7 +512,9 @@ SCENARIOS = (
     Scenario("application", "loss", skipping_application, "(unreadable: 1)", lose_again=skip_again),
     Scenario("share-group", "stall", queue_without_dead_letter_topic, "dlq.missing cannot be written"),
     Scenario("share-group", "stall", queue_with_hanging_worker, "its members complete no record"),
-    Scenario("share-group", "stall", queue_in_an_outage, "they hold 1 record, and offset 0 of renewing-0 has been"),
+    Scenario(
+        "share-group", "stall", queue_with_hanging_handler, "they hold 1 record, and offset 0 of renewing-0 has been"
+    ),
     Scenario(
         "share-group", "loss", queue_that_gives_up, "(delivery limit reached: 1, rejected: 1)", lose_again=reject_again
     ),

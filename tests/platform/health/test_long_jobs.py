@@ -52,6 +52,7 @@ def test_a_slow_job_and_a_rejected_one_are_named_with_a_command_that_prints_them
             warnings: list[str] = []
 
             def has_both() -> bool:
+                worker.acknowledge(records[0], "renew")
                 report = json.loads(ottla.run("cluster", "health", "--stalled-after", "1s", "-o", "json").stdout)
                 rows = [row for row in report["checks"] if "share group workers" in row["finding"]]
                 assert {row["severity"] for row in rows} == {"warning"}

@@ -129,13 +129,14 @@ class ShareFetch:
 
     def _acquire(self) -> None:
         session = self._session
-        partitions = self._readable()
+        shares = {partition: partition.share_of(session.member.member_id) for partition in self._readable()}
         now_ms = self._now_ms()
-        share = sum(partition.share_of(session.member.member_id) for partition in partitions)
-        share = max(1, min(share, OFFSET_MAX), session.pace.quick_count(now_ms))
+        share = max(min(sum(shares.values()), OFFSET_MAX), session.pace.quick_count(now_ms), 1)
         demand = replace(self._limits.demand, share=ceil(share))
         max_bytes = self._limits.max_bytes
-        for partition in partitions:
+        for partition, own in shares.items():
+            if not own and partition.stored.ledger is not None:
+                continue
             try:
                 delivery = partition.acquire(demand, max_bytes)
             except KafkaError as error:
