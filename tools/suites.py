@@ -57,6 +57,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/chaos/*": (),
     "tests/chaos/test_backup.py": ("backup", "cli", "connect", "registry", "sql"),
     "tests/chaos/test_connect.py": ("connect", "registry"),
+    "tests/chaos/test_queues.py": ("cli", "formats", "monitoring", "operations"),
     "tests/chaos/test_sql.py": ("sql",),
     "tests/chaos/test_streams.py": ("streams",),
     "tests/cli/*": ("cli", "operations", "formats"),
