@@ -134,6 +134,13 @@ def test_a_child_fails_only_its_own_job(ottla: Ottla, queue: Queue) -> None:
         assert 'raise Unpicklable("the shelf", "full")' in text
 
 
+def test_a_job_that_kills_its_child_is_given_up_without_other_jobs(queue: Queue) -> None:
+    queue.send("die")
+    with queue.worker("handlers:blocking", "--processes=1", "--retry-backoff=10ms"):
+        queue.wait_for("log", "gave up")
+    assert queue.text("begun") == "die\n" * 5
+
+
 def test_a_child_that_hangs_is_killed_at_the_time_limit(queue: Queue) -> None:
     queue.send("hang", "next")
     with queue.worker("handlers:blocking", "--processes=1", "--time-limit=500ms"):

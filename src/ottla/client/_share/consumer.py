@@ -208,7 +208,7 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         A job has as many attempts as the group's ``share.delivery.count.limit``, five by default. A failure counts
         only if other jobs succeed meanwhile. While all jobs fail, the worker backs off and probes. If you set
         ``max_attempts`` or the group's limit, a job that fails alone uses its attempts too. A job that may have
-        crashed a worker runs alone.
+        crashed a worker runs alone. ``ChildProcessError`` stands for such a crash, and needs no other jobs to count.
 
         A handler is cancelled after ``time_limit_ms``, which is a failure. After ``stop``, Ctrl-C or an error of the
         consumer it is cancelled after ``stop_timeout_ms``, which is not. A thread cannot be cancelled: it is logged,

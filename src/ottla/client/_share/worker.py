@@ -249,6 +249,9 @@ class Worker:
             self._schedule.interrupted(job, self._loop.time())
         elif isinstance(error, RejectRecord):
             self._reject(job, error)
+        elif isinstance(error, ChildProcessError):
+            # The job has crashed a process in which it ran alone, which counts as a crash in isolation does.
+            self._failed(job, error, Blame.JOB)
         else:
             self._failed(job, error, Blame.UNKNOWN)
 
