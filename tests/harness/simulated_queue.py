@@ -17,7 +17,7 @@ from ottla.client._share.records import ShareRecord
 from ottla.client._share.schedule import Handover, Schedule
 from ottla.model.delays import Retry
 
-Outcome = Literal["succeeds", "fails", "crashes"]
+Outcome = Literal["succeeds", "fails", "fails otherwise", "crashes"]
 Handler = Callable[[int, int], tuple[float, Outcome]]
 """From a job's number and its delivery count to the duration and the outcome of a call."""
 
@@ -163,8 +163,8 @@ class SimulatedQueue:
     def _return(self, process: Process, job: Job, outcome: Outcome) -> None:
         if outcome == "crashes":
             self._end(process)
-        elif outcome == "fails":
-            process.schedule.failed(job, self.now)
+        elif outcome.startswith("fails"):
+            process.schedule.failed(job, self.now, error_name=outcome)
         else:
             assert job.record.offset not in self.done
             self.done[job.record.offset] = self.now

@@ -8,6 +8,7 @@ job that started after the failed try had started, and succeeded after it had fa
                    └── three jobs without any witness ──► outage: nothing counts, until a job succeeds
 
 The number of witnesses grows with the number of unproven jobs, so that one lucky call in an outage proves nothing.
+The proof holds for one class of exception. Another one needs new witnesses, because an outage may have begun.
 """
 
 from collections import deque
@@ -54,6 +55,8 @@ class _Case(Struct, kw_only=True):
     first_start: int
     is_excused: bool
     """True if it has failed in an outage."""
+    earlier_attempts: int
+    """The failures that were proven before, with another exception."""
     has_seen_success: bool = False
     second_start: int | None = None
     """The first try that failed although another job had succeeded since ``first_start``."""
@@ -105,13 +108,15 @@ class Evidence:
             verdict = Verdict.OTHERS_FAIL if blame is Blame.DEPENDENCY else self._judge(job, blame)
         if verdict is Verdict.COUNTED:
             job.attempts += 1
+            if job not in self.unproven:
+                job.own_errors |= {job.error_name}
         return verdict
 
     def excuse_all(self) -> None:
         """Take back the attempts of the unproven jobs, because an outage has lasted."""
         for job, case in self.unproven.items():
             case.is_excused = True
-            job.attempts = 0
+            job.attempts = case.earlier_attempts
             job.is_counted = False
 
     def forget(self, job: Job, *, is_settled: bool) -> None:
@@ -121,12 +126,16 @@ class Evidence:
             self._without_witness.pop(job.origin, None)
 
     def _note_failure(self, job: Job, blame: Blame) -> None:
+        if job.error_name in job.own_errors:
+            self.forget(job, is_settled=job in self.unproven)
+            return
         case = self.unproven.get(job)
         if case is None:
-            if job.attempts or job.is_proven:
+            if (job.attempts or job.is_proven) and not job.own_errors:
                 return
             # A stored retry without attempts comes from an outage, or from a worker that could not tell.
-            case = _Case(first_start=job.start_number, is_excused=job.has_failed)
+            is_excused = job.has_failed and not job.own_errors
+            case = _Case(first_start=job.start_number, is_excused=is_excused, earlier_attempts=job.attempts)
             self.unproven[job] = case
         if blame is Blame.DEPENDENCY:
             case.is_excused = True
@@ -173,3 +182,4 @@ class Evidence:
                 job.is_proven = True
                 if not case.is_excused:
                     job.attempts = max(job.attempts, 1)
+                    job.own_errors |= {job.error_name}

@@ -55,6 +55,10 @@ class Job(Struct, eq=False, kw_only=True):
     has_failed: bool = False
     is_proven: bool = False
     """True if this worker has seen other jobs succeed where this one failed."""
+    error_name: str = ""
+    """The class of its latest exception."""
+    own_errors: frozenset[str] = frozenset()
+    """The classes of exceptions that this worker has found to be the job's own."""
     start_number: int = 0
     """The position of its latest try among those that this worker has started."""
     started_at: float = 0.0

@@ -174,9 +174,10 @@ class Schedule:
         if not self._evidence.is_outage:
             self._probes = None
 
-    def failed(self, job: Job, now: float, blame: Blame = Blame.UNKNOWN) -> Verdict:
+    def failed(self, job: Job, now: float, blame: Blame = Blame.UNKNOWN, error_name: str = "") -> Verdict:
         """Record an exception. The job then waits until ``job.due_at``, unless the next plan gives it up."""
         self._end_try(job)
+        job.error_name = error_name
         verdict = self._evidence.record_failure(job, blame, now)
         job.crashes = 0
         job.stored_crashes = 0
@@ -282,7 +283,7 @@ class Schedule:
             return True
         if job.due_at <= now:
             return now - job.acquired_at > HELD_SECONDS_MAX
-        if not job.attempts and not job.is_proven:
+        if (not job.attempts and not job.is_proven) or (job in self._evidence.unproven and not job.is_counted):
             # Only this worker can collect the witnesses for its failure.
             return False
         overtaken = self._evidence.successes - job.earlier_successes

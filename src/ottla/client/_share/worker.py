@@ -272,7 +272,7 @@ class Worker:
     def _failed(self, job: Job, error: BaseException, blame: Blame) -> None:
         now = self._loop.time()
         is_first = not job.has_failed
-        verdict = self._schedule.failed(job, now, blame)
+        verdict = self._schedule.failed(job, now, blame, type(error).__qualname__)
         limits = self._schedule.limits
         if job.is_exhausted(limits):
             self._last_errors[job] = error

@@ -79,6 +79,33 @@ def test_a_lone_job_survives_a_long_outage(jobs: int) -> None:
     assert len(queue.calls[0]) < 200
 
 
+@pytest.mark.parametrize("own_failures", [1, 4])
+def test_an_outage_in_a_quiet_queue_does_not_finish_off_a_flaky_job(own_failures: int) -> None:
+    def handle(number: int, delivery_count: int) -> tuple[float, Outcome]:
+        if number > 0 or queue.now > 600:
+            return 0.01, "succeeds"
+        return 0.01, "fails" if delivery_count <= own_failures else "fails otherwise"
+
+    queue = SimulatedQueue(handle)
+    queue.submit(20)
+    queue.run(HOUR)
+    assert_settled(queue)
+
+
+@pytest.mark.parametrize("is_busy", [False, True])
+def test_a_poison_job_with_two_errors_is_given_up(is_busy: bool) -> None:
+    def handle(number: int, delivery_count: int) -> tuple[float, Outcome]:
+        is_other = delivery_count > 1 if is_busy else delivery_count % 2 == 0
+        return 0.01, "succeeds" if number > 0 else "fails otherwise" if is_other else "fails"
+
+    queue = SimulatedQueue(handle)
+    queue.submit(20)
+    for second in range(60 if is_busy else 0):
+        queue.submit(at=second)
+    queue.run(HOUR)
+    assert_settled(queue, [0])
+
+
 def test_one_lucky_job_in_an_outage_condemns_no_other() -> None:
     def handle(number: int, _delivery_count: int) -> tuple[float, Outcome]:
         return 0.01, "succeeds" if number == 19 or queue.now > 200 else "fails"
