@@ -55,9 +55,9 @@ class Decoder:
         """Return the object. Raises ``RejectRecord`` if the bytes do not fit, and ``_NOT_THE_JOB``."""
         try:
             return self._read(topic, data, headers)
+        except _NOT_THE_JOB:
+            raise
         except Exception as error:  # Of any kind: fastavro raises whatever the bytes lead to.
-            if not _is_mismatch(error):
-                raise
             raise self.rejection(str(error) or type(error).__name__) from None
 
     def rejection(self, reason: str) -> RejectRecord:
@@ -71,7 +71,8 @@ class Decoder:
         except Exception as error:
             # Java's numbers can begin like the id of a schema.
             may_be_number = self._kind in _NUMBERS and len(data) == _NUMBER_BYTES
-            if may_be_number and (isinstance(error, NoRegistryError) or _is_mismatch(error)):
+            lacks_schema = isinstance(error, NoRegistryError | UnknownSchemaError)
+            if may_be_number and (lacks_schema or not isinstance(error, _NOT_THE_JOB)):
                 return self._read_plain(data)
             raise
 
@@ -87,10 +88,6 @@ class Decoder:
         if len(members) > 1 and all(map(is_event_class, members)):
             return _union_reader(members, schema, message, self._read_plain)
         return reader_of(schema, message, None if self._kind is Any else self._kind)
-
-
-def _is_mismatch(error: Exception) -> bool:
-    return isinstance(error, UnknownSchemaError) or not isinstance(error, _NOT_THE_JOB)
 
 
 def _plain_reader(kind: Any, declared: Any) -> Read:

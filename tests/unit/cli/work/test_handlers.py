@@ -123,7 +123,6 @@ def test_other_values(annotation: Any, value: bytes | None, expected: object) ->
         (Fine, b"\xff", "malformed"),
         (Fine, b"", "truncated"),
         (Fine, None, "it is null"),
-        (Fine, b"\0\0\0\1\0", "no schema 256"),
         (Fine, THREE_DAYS["avro"][:-1], "not a valid Fine"),
         (Fine, THREE_DAYS["protobuf"][:-1], "not a valid Fine"),
         (Fine | Loan, THREE_DAYS["avro"], "'type' is missing"),
@@ -152,6 +151,9 @@ async def test_a_job_is_not_rejected_for_want_of_a_registry(monkeypatch: pytest.
     with pytest.raises(NoRegistryError, match="--registry"):
         await Handler(remember, Fine, None).call_async(job)
     typed = Handler(remember, Fine, SchemaCache(lambda: REGISTRY))
+    # It may be the wrong registry, or one that was restored from an older backup.
+    with pytest.raises(RegistryClientError, match="no schema 256"):
+        await typed.call_async(record(b"\0\0\0\1\0"))
     with monkeypatch.context() as patch:
         patch.setattr(REGISTRY, "schema", refuse)
         with pytest.raises(RegistryClientError, match="down"):
