@@ -29,6 +29,7 @@ from ottla.client import (
     ShareRecord,
     TopicPartition,
 )
+from ottla.client._admin.topics import NewTopic, create_topics
 from ottla.client._dead_letters.lock import ProgressLock, locked
 from ottla.client._dead_letters.progress import Progress
 from ottla.client._internal import Cluster
@@ -151,6 +152,24 @@ def test_one_argument_keeps_the_job_with_its_error_and_a_redrive_runs_it_afresh(
             assert settings["retention.ms"] == "-1"
 
     run(main())
+
+
+def test_the_topic_is_replicated_like_the_queue(bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Apache Kafka's default is one replica. With one broker, only the request shows the difference."""
+    queue = WorkQueue(bootstrap, [1])
+    requested: list[NewTopic] = []
+
+    async def create(cluster: Cluster, wanted: list[NewTopic], **options: Any) -> object:
+        requested.extend(wanted)
+        return await create_topics(cluster, wanted, **options)
+
+    async def main() -> None:
+        async with working(queue, reject, dead_letter_topic=f"dlq.{queue.topic}"):
+            await until(lambda: requested)
+
+    monkeypatch.setattr("ottla.client._dead_letters.topics.create_topics", create)
+    run(main())
+    assert [topic.replication_factor for topic in requested] == [1]
 
 
 def test_a_wrong_topic_fails_when_run_starts(bootstrap: str, run: Run, cluster_kind: str) -> None:

@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from ottla.client._admin.configs import ConfigResource, alter_configs, describe_configs
+from ottla.client._admin.delay_topics import look_up
 from ottla.client._admin.groups import alter_group_offsets, group_offsets
 from ottla.client._admin.routing import TIMEOUT_MS, only, raise_first
 from ottla.client._admin.topics import NewTopic, create_topics, list_offsets
@@ -18,12 +19,12 @@ from ottla.client._cluster.retry import Retries
 from ottla.client._errors import AuthorizationError, ConfigError, UnknownTopicError, error_of
 from ottla.client._producer.producer import Producer
 from ottla.model import TopicPartition
+from ottla.model.delays import RECORD_BYTES_MAX
 from ottla.model.topic_names import topic_name_problem
+from ottla.security.acls.model import Operation
 from ottla.wire.apis import ApiKey
 from ottla.wire.dead_letters import COPY_RECORD, TOPIC_ENABLE, TOPIC_NAME
 from ottla.wire.errors import ErrorCode, KafkaError
-from ottla.wire.messages.metadata_request import MetadataRequest, MetadataRequestTopic
-from ottla.wire.messages.metadata_response import MetadataResponse
 
 PROGRESS_SUFFIX: Final = ".dead-letters"
 PROGRESS_RETENTION_MS: Final = 100 * 365 * 86_400_000
@@ -31,9 +32,6 @@ PROGRESS_RETENTION_MS: Final = 100 * 365 * 86_400_000
 ERROR_BYTES_MAX: Final = 64 * 1024
 """More than the headers that a dead letter adds to its job."""
 DEFAULT_MESSAGE_BYTES: Final = 1_048_588
-RECORD_BYTES_MAX: Final = 64 * 1024 * 1024
-_WRITE: Final = 1 << 4
-"""In the authorized operations of a topic (KIP-430)."""
 
 
 def progress_group(group_id: str) -> str:
@@ -100,16 +98,11 @@ async def topics_of(cluster: Cluster, group_id: str) -> list[str]:
 
 async def may_write(cluster: Cluster, name: str) -> bool | None:
     """Return True if the user has Write on a topic, or None if it does not exist."""
-    request = MetadataRequest(
-        topics=[MetadataRequestTopic(name=name)],
-        allow_auto_topic_creation=False,
-        include_topic_authorized_operations=True,
-    )
-    response: MetadataResponse = await cluster.ask_any(ApiKey.METADATA, request)
-    (topic,) = response.topics
+    topic = (await look_up(cluster, [name], operations=True))[name]
     if topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
         return None
-    return topic.error_code != ErrorCode.TOPIC_AUTHORIZATION_FAILED and bool(topic.topic_authorized_operations & _WRITE)
+    is_hidden = topic.error_code == ErrorCode.TOPIC_AUTHORIZATION_FAILED
+    return not is_hidden and bool(topic.topic_authorized_operations & 1 << Operation.WRITE)
 
 
 async def prepare_topic(
@@ -183,12 +176,20 @@ async def _create(cluster: Cluster, name: str, sources: Sequence[str], *, for_br
     }
     if for_broker:
         config[TOPIC_ENABLE] = "true"
-    topic = NewTopic(name, partitions=1, config=config)
+    topic = NewTopic(name, 1, await _replication_factor(cluster, sources), config)
     error = (await create_topics(cluster, [topic], validate_only=False, timeout_ms=TIMEOUT_MS))[name]
     if isinstance(error, AuthorizationError):
         raise _denied(error.code, name, f"Create on Topic:{name}, which does not exist")
     if isinstance(error, KafkaError) and error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
         raise error_of(error.code, f"dead_letter_topic={name!r}: {error.message}")
+
+
+async def _replication_factor(cluster: Cluster, sources: Sequence[str]) -> int:
+    """Return that of the safest queue, or -1 if none exists. Apache Kafka's default is a single replica."""
+    queues = (await look_up(cluster, sources, operations=False)).values()
+    # A partition that is being reassigned has more replicas than the others.
+    factors = [min(len(own.replica_nodes) for own in queue.partitions) for queue in queues if queue.partitions]
+    return max(factors, default=-1)
 
 
 async def _alter(
