@@ -34,6 +34,7 @@ from ottla.client import (
 )
 from ottla.client._delays.mover import Mover
 from ottla.client._share import delayed_jobs, worker
+from ottla.client._share.dead_letters import DeadLetters
 
 Run = Callable[[Awaitable[Any]], Any]
 DELIVERY_LIMIT = 5
@@ -358,6 +359,65 @@ def test_a_lone_job_uses_only_attempts_that_were_set(
         assert deliveries == list(range(1, tried + 4))
 
     run(main())
+
+
+def test_an_outage_that_kills_every_child_process_costs_no_job(
+    bootstrap: str, run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    queue = WorkQueue(bootstrap, range(20))
+    done: set[int] = set()
+
+    async def handle(record: Any) -> None:
+        if done and "all jobs are failing" not in caplog.text:
+            raise ChildProcessError("the handler's process exited with status 1")
+        done.add(record.value)
+
+    async def main() -> None:
+        async with queue.consumer() as consumer:
+            working = asyncio.create_task(consumer.run(handle, retry_backoff_ms=10))
+            await until(lambda: len(done) == 20 or "gave up" in caplog.text)
+            consumer.stop()
+            await working
+
+    run(main())
+    assert len(done) == 20
+
+
+@pytest.mark.parametrize("is_taken_over", [False, True])
+def test_the_next_run_gets_the_job_of_an_unwritten_dead_letter_unless_another_member_has_it(
+    bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch, is_taken_over: bool
+) -> None:
+    monkeypatch.setattr(worker, "HANDOVER_SECONDS", 0.05)
+    monkeypatch.setattr(DeadLetters, "give_up", lambda *_, **__: asyncio.Event().wait())
+    queue = WorkQueue(bootstrap, [0])
+    if is_taken_over:
+        queue.group_config[LOCK_MS] = 1000
+    handled = []
+
+    async def main() -> None:
+        async def reject(_record: Any) -> None:
+            consumer.stop()
+            raise RejectRecord
+
+        async def handle(record: Any) -> None:
+            handled.append(record.value)
+            if record.value == 1:
+                consumer.stop()
+
+        async with queue.consumer() as consumer:
+            await consumer.run(reject)
+            if is_taken_over:
+                async with queue.consumer() as other:
+                    # On a busy machine, its lock can expire too.
+                    while await asyncio.to_thread(queue.lag) != 0:
+                        await other.get_many(1, 0.1)
+                        with suppress(AcknowledgementError):
+                            await other.commit()
+            await asyncio.to_thread(queue.send, [1])
+            await consumer.run(handle)
+
+    run(main())
+    assert handled == ([1] if is_taken_over else [0, 1])
 
 
 def test_a_job_that_kills_its_worker_is_the_only_dead_letter(bootstrap: str) -> None:

@@ -38,6 +38,8 @@ class Blame(Enum):
 
     UNKNOWN = auto()
     JOB = auto()
+    CRASH = auto()
+    """The job has ended a process in which it ran alone. That needs no witness, but an outage can cause it too."""
     DEPENDENCY = auto()
 
 
@@ -152,7 +154,7 @@ class Evidence:
             return Verdict.COUNTED
         if self.is_outage:
             return Verdict.OTHERS_FAIL
-        if self.limits.is_explicit or blame is Blame.JOB:
+        if self.limits.is_explicit or blame in (Blame.JOB, Blame.CRASH):
             is_one_of_many = job in self.unproven and len(self.unproven) >= OUTAGE_JOBS
             return Verdict.OTHERS_FAIL if is_one_of_many else Verdict.COUNTED
         if job in self.unproven:

@@ -7,8 +7,8 @@ Invariants:
 
 import asyncio
 import inspect
-from collections.abc import Awaitable, Callable, Coroutine, Sized
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Coroutine, Iterator, Sized
+from contextlib import contextmanager, suppress
 from math import inf
 from typing import Any, Final
 
@@ -31,8 +31,6 @@ from ottla.client._share.worker_log import WorkerLog
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.apis import ApiKey
 
-PROMPT_SECONDS: Final = 0.01
-"""A job that starts this soon after its delivery needs no second look at its lock."""
 CANCEL_SECONDS: Final = 1.0
 """How long a cancelled handler may take to end before it is reported."""
 HANDOVER_SECONDS: Final = 15.0
@@ -167,8 +165,7 @@ class Worker:
                 await self._flush()
             if self._delayed.is_making_first_move:
                 await self._delayed.wait_for_first_move()
-            has_waited = is_suspect or job.started_at - job.acquired_at > PROMPT_SECONDS
-            if has_waited and self._discard_if_lost(job):
+            if self._discard_if_lost(job):
                 self._forget(job)
                 self._schedule.remove(job, is_settled=False)
             elif await self._handle(job):
@@ -250,8 +247,7 @@ class Worker:
         elif isinstance(error, RejectRecord):
             self._reject(job, error)
         elif isinstance(error, ChildProcessError):
-            # The job has crashed a process in which it ran alone, which counts as a crash in isolation does.
-            self._failed(job, error, Blame.JOB)
+            self._failed(job, error, Blame.CRASH)
         else:
             self._failed(job, error, Blame.UNKNOWN)
 
@@ -332,13 +328,14 @@ class Worker:
         if self._discard_if_lost(job):
             self._schedule.stored(job)
             return
-        is_stored = await self._delayed.store_retry(
-            job.record,
-            delay_ms=handover.delay_seconds * 1000,
-            attempts=handover.attempts,
-            tries=job.tries,
-            crashes=handover.crashes,
-        )
+        with self._put_back_if_cancelled(job):
+            is_stored = await self._delayed.store_retry(
+                job.record,
+                delay_ms=handover.delay_seconds * 1000,
+                attempts=handover.attempts,
+                tries=job.tries,
+                crashes=handover.crashes,
+            )
         if is_stored:
             # It ends the delivery as an acceptance does, but health checks do not take it for progress.
             self._fetcher.acknowledge(job.lock, AckType.GAP)
@@ -353,10 +350,20 @@ class Worker:
         if error is None:
             error = RuntimeError(f"the job has crashed its worker: its lock was lost {job.crashes} times")
         attempts = job.attempts + job.crashes
-        outcome = await self._dead_letters.give_up(
-            job.record, attempts=attempts, error=error, is_lost=lambda: self._fetcher.is_lost(job.lock)
-        )
+        with self._put_back_if_cancelled(job):
+            outcome = await self._dead_letters.give_up(
+                job.record, attempts=attempts, error=error, is_lost=lambda: self._fetcher.is_lost(job.lock)
+            )
         self._fetcher.acknowledge(job.lock, outcome)
+
+    @contextmanager
+    def _put_back_if_cancelled(self, job: Job) -> Iterator[None]:
+        """Leave the job to the consumer's next ``run``, which would otherwise renew its lock and never start it."""
+        try:
+            yield
+        except asyncio.CancelledError:
+            self._fetcher.buffer.append((job.lock, job.record))
+            raise
 
     def _handover_ended(self, task: asyncio.Task[None]) -> None:
         self._handovers.remove(task)
