@@ -87,6 +87,7 @@ nav:
       - Work queues: clients/work-queues.md
       - Run a function as a worker: clients/work-command.md
       - Dead letters: clients/dead-letters.md
+      - Delayed jobs: clients/delayed-jobs.md
       - Avro, JSON Schema, Protobuf: clients/schemas.md
       - Schema registry: clients/registry.md
       - Data contracts: clients/data-contracts.md

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import select
 import subprocess
@@ -19,8 +20,11 @@ from harness.command import Ottla
 from harness.console_api import console_api
 from harness.processes import wait_until
 from harness.wire import call
+from ottla import client
 from ottla.client import ConfigResource, RejectRecord, ShareRecord, TopicPartition
+from ottla.client._delays.retries import send_retry
 from ottla.client.sync import Admin, Producer, ShareConsumer
+from ottla.model.delays import delay_topic, retry_topic
 from ottla.operations.errors import raise_first
 from ottla.wire.messages.streams_group_heartbeat_request import StreamsGroupHeartbeatRequest, Subtopology, Topology
 
@@ -197,3 +201,35 @@ def test_dead_letters_are_listed_as_text_and_warned_of_until_they_are_redriven(o
     assert done.stderr.decode().startswith(f"skipped {unknown}")
     assert queue.admin.discard_dead_letters(queue.group).count == 1
     assert warnings() == []
+
+
+def test_delayed_jobs_and_retries_are_counted_and_go_with_their_topic_or_group(ottla: Ottla, queue: Queue) -> None:
+    assert b"ten years" in ottla("produce", queue.topic, "--delay", "9999d", code=2).stderr
+    assert b"not a duration" in ottla("produce", queue.topic, "--delay", "5", code=2).stderr
+    ottla("produce", queue.topic, "--delay", "1d12h", stdin=b"a\nb\nc\n")
+    asyncio.run(_store_retry(ottla.bootstrap, queue))
+    retries = retry_topic(queue.group, queue.topic)
+    starts = {TopicPartition(queue.topic, 0): 0, TopicPartition(retries, 0): 0}
+    raise_first(queue.admin.alter_share_group_offsets(queue.group, starts))
+    assert b"delayed 3  waiting retries 1" in ottla("group", "describe", queue.group).stdout
+    assert {row["topic"] for row in ottla.json("group", "seek", queue.group, "--to", "end", "--dry-run")} == {
+        queue.topic
+    }
+
+    def wait_for_topics(*expected: str) -> None:
+        def are_left() -> bool:
+            return {topic.name for topic in queue.admin.list_topics() if queue.topic in topic.name} == set(expected)
+
+        wait_until(are_left, seconds=60, what=f"only {expected}")
+
+    ottla("group", "delete", queue.group, "--yes")
+    wait_for_topics(queue.topic, delay_topic(queue.topic))
+    asyncio.run(_store_retry(ottla.bootstrap, queue))
+    ottla("topic", "delete", queue.topic, "--yes")
+    wait_for_topics()
+
+
+async def _store_retry(bootstrap: str, queue: Queue) -> None:
+    async with client.Producer(bootstrap) as producer:
+        job = client.ConsumerRecord(queue.topic, 0, 0, 0, None, JOBS[0])
+        await (await send_retry(producer, queue.group, job, delay_ms=3_600_000))

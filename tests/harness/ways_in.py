@@ -118,7 +118,7 @@ def produce(platform: Platform, topic: str, record: Record, **options: Any) -> s
     return None
 
 
-def _command(platform: Platform, *arguments: str) -> str | None:
+def run_as_ann(platform: Platform, *arguments: str) -> str | None:
     login = (f"-X{key}={value}" for key, value in platform.login.items())
     with redirect_stderr(io.StringIO()) as printed:
         code = run_command([*arguments, *login])
@@ -135,13 +135,13 @@ def produce_command(platform: Platform, topic: str, record: Record) -> str | Non
     ]
     if record.key is not None:
         options.append(f"--key={record.key.decode()}")
-    return _command(platform, "produce", topic, str(file), "--format=lines", *options)
+    return run_as_ann(platform, "produce", topic, str(file), "--format=lines", *options)
 
 
 @at_once
 def query_command(platform: Platform, topic: str, record: Record) -> str | None:
     options = ("--to-topic", topic, "--value-format=json", "--registry", platform.urls["registry"])
-    return _command(platform, "query", f"SELECT '{record.value.hex()}' AS v", *options)
+    return run_as_ann(platform, "query", f"SELECT '{record.value.hex()}' AS v", *options)
 
 
 @at_once

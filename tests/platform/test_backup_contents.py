@@ -8,6 +8,7 @@ Covers: backup/create/settings, backup/restore/metadata, backup/restore/run, cli
 
 from __future__ import annotations
 
+import asyncio
 import json
 import pkgutil
 import re
@@ -28,14 +29,17 @@ from harness.share_progress import TOPIC, join_streams_group
 from harness.started import ask, started
 from harness.tables import each_row
 from harness.tiering import TIERED
+from ottla import client
 from ottla.backup.restore.service_topics import Role
 from ottla.client import Acl, ConfigResource, OffsetAndMetadata, TopicPartition
+from ottla.client._delays.retries import send_retry
 from ottla.client.sync import Admin, Consumer, Producer, ShareConsumer
 from ottla.metadata.features import LATEST_METADATA_VERSION
 from ottla.model import internal_topics
 from ottla.wire import messages
 
 JOBS = TopicPartition(TOPIC, 0)
+DAY_MS = 86_400_000
 GROUPS = ("classic", "consumer", "streams")
 COORDINATOR_TOPICS = ("__consumer_offsets", "__transaction_state", "__share_group_state")
 
@@ -165,6 +169,8 @@ TOPICS: dict[str, Survives | Told] = {
     "__remote_log_metadata": NOT_TIERED,
     "_ottla_backups": Told("the new cluster has no backup yet", "It has no record of the source's backups"),
     "_ottla_losses": Survives(losses),
+    "_ottla_delayed_": Survives(lambda it: it.ottla.json("group", "describe", "share")[0]["delayed"]),
+    "_ottla_retry_": Survives(lambda it: it.ottla.json("group", "describe", "share")[0]["waiting_retries"]),
     "_schemas": Survives(lambda it: ask(f"{it.urls['registry']}/schemas")),
     "connect-configs": Survives(lambda it: ask(f"{it.urls['connect']}/connectors/lines/config")),
     "connect-offsets": Survives(lambda it: ask(f"{it.urls['connect']}/connectors/lines/offsets")["offsets"]),
@@ -201,6 +207,8 @@ def fill(platform: Platform, members: ExitStack, lines: Path) -> None:
         producer.send("accounts", b"%d" % writer_id, key=b"producer id")
         for number in range(5):
             producer.send(TOPIC, b"%d" % number)
+        producer.send(TOPIC, b"tomorrow", delay_ms=DAY_MS)
+    asyncio.run(store_retry(bootstrap))
     fill_groups(platform, members)
     fill_losses(platform)
     changes = {ConfigResource("topic", name): {"max.message.bytes": "2000000"} for name in COORDINATOR_TOPICS}
@@ -215,6 +223,12 @@ def fill(platform: Platform, members: ExitStack, lines: Path) -> None:
     # A task commits its offsets when it stops.
     platform.ottla("connect", "stop", "lines", "--url", platform.urls["connect"])
     wait_until(lambda: TOPICS["connect-offsets"].read(platform), seconds=60, what="the connector's offsets")
+
+
+async def store_retry(bootstrap: str) -> None:
+    async with client.Producer(bootstrap) as producer:
+        job = client.ConsumerRecord(TOPIC, 0, 0, 0, None, b"0")
+        await (await send_retry(producer, "share", job, delay_ms=DAY_MS))
 
 
 def fill_groups(platform: Platform, members: ExitStack) -> None:

@@ -6,6 +6,7 @@ The rows are `harness.ways_in.WAYS`, and the columns `GUARDS`. The first two tes
 from __future__ import annotations
 
 import ast
+import asyncio
 import json
 import re
 from collections.abc import Iterator, Mapping
@@ -22,11 +23,14 @@ from harness.http_stub import Reply, http_stub
 from harness.processes import wait_until
 from harness.secured_services import User
 from harness.started import started
-from harness.ways_in import WAYS, Choice, Platform, Record, produce, reject
-from ottla.client import Acl, AclFilter, ConfigResource, KafkaError, RejectRecord, TopicPartition
+from harness.ways_in import WAYS, Choice, Platform, Record, produce, reject, run_as_ann
+from ottla import client
+from ottla.client import Acl, AclFilter, ConfigResource, KafkaError, RejectRecord, ShareRecord, TopicPartition
+from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client.sync import Admin, Producer, ShareConsumer
 from ottla.config.definitions import topic_keys
 from ottla.config.log import field_name
+from ottla.model.delays import delay_topic
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -123,6 +127,7 @@ OTHER_WRITERS: Mapping[str, str] = {
     "broker/tiered/metadata_topic.py": "__remote_log_metadata",
     "cli/commands/bench.py": "generated records, with the user's own login",
     "cli/tiering/restore_command.py": "__remote_log_metadata of a new topic, with the user's own login",
+    "client/_delays/mover.py": "delayed records, by ordinary requests with the worker's own login",
     "connect/connectors/mirror/source.py": "offset syncs, with the connector's login",
     "connect/tasks/offsets_topic.py": "source offsets, with the connector's login",
     "monitoring/loss_topic.py": "the status of losses, with the login of the health check",
@@ -303,6 +308,49 @@ def test_the_broker_writes_the_dead_letter_of_a_worker_that_may_not(platform: Pl
     with Admin.from_config(platform.login) as ann:
         assert [(letter.value, letter.error_class) for letter in ann.list_dead_letters(group)] == [(GOOD, None)]
         assert ann.redrive_dead_letters(group).sent == {source: 1}
+
+
+def test_a_delayed_record_needs_write_on_its_topic(platform: Platform) -> None:
+    """`ann` may do everything with the delay topics, but only read the queue."""
+    topic = new_topic(platform, {}, "other")
+    name = delay_topic(topic)
+    platform.admin.create_acls([Acl(kind, name, "User:ann", "all") for kind in ("topic", "group")])
+    with Producer.from_config(platform.root) as producer:
+        producer.send(topic, GOOD, delay_ms=1)
+    refusal = f"needs Write on Topic:{topic}"
+    with Producer.from_config(platform.login) as producer:
+        with pytest.raises(KafkaError, match=refusal):
+            producer.send(topic, b"hers", delay_ms=1)
+        with pytest.raises(KafkaError, match=refusal):
+            producer.send(name, b"hers", partition=0)
+    assert refusal in str(run_as_ann(platform, "topic", "deliver", topic))
+
+
+def test_a_worker_needs_only_the_documented_permissions_for_retries(platform: Platform) -> None:
+    topic = new_topic(platform, {}, "other")
+    job = ShareRecord(topic, 0, 0, 0, None, GOOD)
+    prefix = "_ottla_retry_team.retries_"
+    grants = [("group", "read"), *(("topic", operation) for operation in ("create", "read", "write", "delete"))]
+
+    async def store(consumer: client.ShareConsumer[bytes, bytes]) -> bool:
+        async with DelayedJobs(consumer._fetcher) as delayed:
+            return await delayed.store_retry(job, delay_ms=0)
+
+    async def main() -> None:
+        config = {**platform.login, "group.id": "team.retries"}
+        async with client.ShareConsumer.from_config(config, topics=[topic]) as consumer:
+
+            async def handle(retried: ShareRecord) -> None:
+                assert retried.value == GOOD
+                consumer.stop()
+
+            for kind, operation in grants:
+                assert not await store(consumer)
+                platform.admin.create_acls([Acl(kind, prefix, "User:ann", operation, pattern_type="prefixed")])
+            assert await store(consumer)
+            await asyncio.wait_for(consumer.run(handle), 60)
+
+    asyncio.run(main())
 
 
 def test_dead_letters_wait_while_their_author_lacks_a_permission(platform: Platform) -> None:

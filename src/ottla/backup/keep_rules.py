@@ -9,6 +9,7 @@ from msgspec import Struct
 
 from ottla.backup.layout import REPARTITION_SUFFIX, Point, TopicState
 from ottla.backup.offline import offline_partitions
+from ottla.model.delays import queue_of
 from ottla.model.internal_topics import INTERNAL_TOPICS
 
 PERIODS: Final = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m"}
@@ -64,7 +65,7 @@ def last_with_topic(points: Iterable[Point]) -> set[int]:
 
 def was_emptied(earlier: TopicState, later: TopicState) -> bool:
     """Return True if a topic has lost all its records, and that is not its routine. It may have new ones."""
-    if earlier.name in INTERNAL_TOPICS or earlier.name.endswith(REPARTITION_SUFFIX):
+    if earlier.name in INTERNAL_TOPICS or earlier.name.endswith(REPARTITION_SUFFIX) or queue_of(earlier.name):
         return False
     pairs = zip(earlier.partitions, later.partitions, strict=False)
     lost = [

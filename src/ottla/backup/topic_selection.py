@@ -8,6 +8,7 @@ from typing import Final
 
 from ottla.backup.layout import APPLICATION_TOPIC, TopicSelection
 from ottla.model.counts import count_text
+from ottla.model.delays import queue_of
 from ottla.model.internal_topics import INTERNAL_TOPICS, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
 from ottla.services.state_topics import is_state_topic
@@ -22,8 +23,8 @@ def is_always_selected(name: str) -> bool:
 
 
 def is_selected(selection: TopicSelection, name: str) -> bool:
-    is_included = not selection.include or _matches(name, selection.include)
-    return is_always_selected(name) or (is_included and not _matches(name, selection.exclude))
+    is_included = not selection.include or matches(name, selection.include)
+    return is_always_selected(name) or (is_included and not matches(name, selection.exclude))
 
 
 def selection_text(selection: TopicSelection) -> str:
@@ -60,5 +61,7 @@ def consequences_without(topics: Collection[str]) -> list[str]:
     return sentences
 
 
-def _matches(name: str, patterns: Collection[str]) -> bool:
-    return any(fnmatchcase(name, pattern) for pattern in patterns)
+def matches(name: str, patterns: Collection[str]) -> bool:
+    """Return True if a pattern matches the topic, or the queue whose delayed jobs or retries it has."""
+    queue = queue_of(name) or name
+    return any(fnmatchcase(name, pattern) or fnmatchcase(queue, pattern) for pattern in patterns)

@@ -13,7 +13,7 @@ Invariants: the target follows from the name of the delay topic, never from a re
 
 import re
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from math import ceil
 from numbers import Real
 from typing import Final
@@ -22,9 +22,11 @@ from zlib import crc32
 import msgspec
 from msgspec import Struct
 
+from ottla.model.ids import TopicPartition
 from ottla.model.topic_names import TOPIC_NAME_LENGTH_MAX
 
 Header = tuple[str, bytes | None]
+Offsets = Mapping[TopicPartition, int]
 
 LEVEL_WAITS_MS: Final = tuple(250 * 4**level for level in range(10))
 """From a quarter of a second to 18 hours. A longer delay passes the last level repeatedly."""
@@ -42,10 +44,15 @@ RECORD_BYTES_MAX: Final = 64 * 1024 * 1024
 DELAY_HEADER: Final = "ottla.delay"
 RETRY_HEADER: Final = "ottla.retry"
 
-DELAY_PREFIX: Final = "_ottla_delayed_"
-RETRY_PREFIX: Final = "_ottla_retry_"
+_DELAY_PREFIX: Final = "_ottla_delayed_"
+_RETRY_PREFIX: Final = "_ottla_retry_"
 _DELAYED_RETRIES_SUFFIX: Final = "_delayed"
-_NAME_PART_MAX: Final = 100
+_GROUP_PART_MAX: Final = 60
+_TOPIC_PART_MAX: Final = 150
+_RETRIES: Final = re.compile(
+    rf"{_RETRY_PREFIX}[^_]{{,{_GROUP_PART_MAX}}}_(?P<queue>.{{1,{_TOPIC_PART_MAX}}})_[0-9a-f]{{8}}"
+    rf"(?P<delayed>{_DELAYED_RETRIES_SUFFIX})?"
+)
 
 
 class Delay(Struct, frozen=True, kw_only=True, omit_defaults=True):
@@ -113,6 +120,17 @@ def leaves_at(partition: int, appended_ms: int, due_ms: int) -> int:
     return min(appended_ms + LEVEL_WAITS_MS[partition], due_ms)
 
 
+def waiting_offsets(name: str, committed: Offsets, starts: Offsets, ends: Offsets) -> dict[TopicPartition, range]:
+    """Return the offsets that wait in each level of a delay topic, without the empty levels."""
+    levels = (TopicPartition(name, number) for number in range(CLOCK_PARTITION))
+    waiting = {
+        level: range(max(starts[level], committed.get(level, 0)), ends[level])
+        for level in levels
+        if level in starts and level in ends
+    }
+    return {level: offsets for level, offsets in waiting.items() if offsets}
+
+
 # Headers
 
 
@@ -151,28 +169,63 @@ def unwrap_retry(headers: Sequence[Header]) -> tuple[Retry | None, tuple[Header,
 
 def delay_topic(target: str) -> str:
     """Return the name of the topic in which the records for ``target`` wait. Its movers' group has the same name."""
-    # With a suffix, one prefixed ACL covers the retries of a group.
-    name = target + _DELAYED_RETRIES_SUFFIX if is_retry_topic(target) else DELAY_PREFIX + target
-    if len(name) < TOPIC_NAME_LENGTH_MAX:
-        return name
-    # Only shortened names have the full length, so that none equals the name for another topic.
-    return f"{name[: TOPIC_NAME_LENGTH_MAX - 9]}_{_checksum(target)}"
+    if is_retry_topic(target):
+        # With a suffix, one prefixed ACL covers the retries of a group.
+        return target + _DELAYED_RETRIES_SUFFIX
+    return _DELAY_PREFIX + _shortened(target, TOPIC_NAME_LENGTH_MAX - len(_DELAY_PREFIX))
 
 
 def retry_topic(group_id: str, topic: str) -> str:
-    """Return the name of the topic from which a share group takes the due retries of a topic's jobs."""
-    group = re.sub(r"[^A-Za-z0-9._-]", "-", group_id)
-    both = f"{topic} {group_id}"
-    return f"{RETRY_PREFIX}{group[:_NAME_PART_MAX]}_{topic[:_NAME_PART_MAX]}_{_checksum(both)}"
+    """Return the name of the topic from which a share group takes the due retries of a topic's jobs.
+
+    For the group ``mail/eu`` and the topic ``jobs`` it is ``_ottla_retry_mail-eu_jobs_CHECKSUM``.
+    """
+    group = re.sub(r"[^A-Za-z0-9.-]", "-", group_id)[:_GROUP_PART_MAX]
+    checksum = _checksum(f"{topic} {group_id}")
+    return f"{_RETRY_PREFIX}{group}_{_shortened(topic, _TOPIC_PART_MAX)}_{checksum}"
 
 
 def is_retry_topic(name: str) -> bool:
-    return name.startswith(RETRY_PREFIX) and not name.endswith(_DELAYED_RETRIES_SUFFIX)
+    match = _RETRIES.fullmatch(name)
+    return match is not None and not match["delayed"]
 
 
 def is_delay_topic(name: str) -> bool:
     """Return True for the name of a delay topic, which is also that of its movers' group."""
-    return name.startswith((DELAY_PREFIX, RETRY_PREFIX)) and not is_retry_topic(name)
+    return queue_of(name) is not None and not is_retry_topic(name)
+
+
+def queue_of(name: str) -> str | None:
+    """Return the topic whose jobs a delay topic or a retry topic has, shortened if it is long. None for any other."""
+    if name.startswith(_DELAY_PREFIX):
+        return name.removeprefix(_DELAY_PREFIX)
+    match = _RETRIES.fullmatch(name)
+    return None if match is None else match["queue"]
+
+
+def belongs_to(name: str, queue: str) -> bool:
+    """Return True for the delay topic of ``queue``, and for the topics that have retries of its jobs."""
+    if name.startswith(_RETRY_PREFIX):
+        return queue_of(name) == _shortened(queue, _TOPIC_PART_MAX)
+    return name == delay_topic(queue)
+
+
+def target_of(name: str, topics: Iterable[str]) -> str:
+    """Return the target of a delay topic. ``topics`` are searched only for a name that was shortened."""
+    if name.startswith(_RETRY_PREFIX):
+        return name.removesuffix(_DELAYED_RETRIES_SUFFIX)
+    target = name.removeprefix(_DELAY_PREFIX)
+    if len(name) < TOPIC_NAME_LENGTH_MAX:
+        return target
+    return next((topic for topic in topics if delay_topic(topic) == name), target)
+
+
+def _shortened(name: str, length: int) -> str:
+    """Return a name of at most ``length`` characters. Only shortened ones have so many, so none equals another name."""
+    if len(name) < length:
+        return name
+    suffix = f"_{_checksum(name)}"
+    return name[: length - len(suffix)] + suffix
 
 
 def _checksum(text: str) -> str:

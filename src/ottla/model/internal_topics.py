@@ -3,6 +3,8 @@
 import re
 from typing import Final
 
+from ottla.model.delays import queue_of
+
 CONSUMER_OFFSETS: Final = "__consumer_offsets"
 TRANSACTION_STATE: Final = "__transaction_state"
 SHARE_GROUP_STATE: Final = "__share_group_state"
@@ -34,7 +36,7 @@ def is_status_topic(name: str) -> bool:
 
 def is_unannounced(name: str) -> bool:
     """Return True for a topic that Ottla creates beside a user's topics, and that no job's pattern may select."""
-    return is_status_topic(name) or name.endswith(SNAPSHOTS_SUFFIX)
+    return is_status_topic(name) or name.endswith(SNAPSHOTS_SUFFIX) or queue_of(name) is not None
 
 
 def is_selected_by(pattern: re.Pattern[str] | str, name: str) -> bool:

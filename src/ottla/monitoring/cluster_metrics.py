@@ -8,6 +8,7 @@ from typing import Final
 
 from ottla.client._internal import ClusterSnapshot, Position
 from ottla.model import TopicPartition
+from ottla.model.delays import is_delay_topic
 from ottla.model.internal_topics import BACKUPS
 from ottla.runtime.metrics import Exposition, labels, partition_labels
 from ottla.runtime.slicing import time_sliced
@@ -27,7 +28,9 @@ async def add_cluster_metrics(exposition: Exposition, snapshot: ClusterSnapshot,
     members = exposition.gauge("kafka_consumergroup_members", "Members of a group.")
     partition_counts = {topic.name: len(topic.partitions) for topic in snapshot.topics}
     async for name, group in time_sliced(sorted(snapshot.groups.items())):
-        _add_lag_seconds(exposition, snapshot, name, group.offsets, now_ms)
+        # The records of a delay topic are meant to wait.
+        if not is_delay_topic(name):
+            _add_lag_seconds(exposition, snapshot, name, group.offsets, now_ms)
         if group.type == "share":
             _add_share_group(exposition, snapshot, name)
             continue

@@ -16,6 +16,7 @@ from ottla.monitoring.observers import (
     buckets,
     consumer_groups,
     dead_letters,
+    delays,
     erasures,
     share_groups,
 )
@@ -129,6 +130,24 @@ DEAD_LETTERS: Final = JobKind(
     show="ottla dead-letters list {name}",
     after_drops="`{show}` shows their errors. Remove the cause, and run `ottla dead-letters redrive {name}`.",
 )
+DELAYS: Final = JobKind(
+    name="delay",
+    check="delayed jobs",
+    noun="delivery to",
+    metric="ottla_delay",
+    label="topic",
+    alert="DelayedJobs",
+    observe=delays.observe,
+    show="ottla topic describe {name}",
+    after_failure=(
+        "remove the cause; a worker sends the records again every 30 s. `ottla explain delayed-records-refused` says "
+        "how to discard them."
+    ),
+    after_stall=(
+        "start a worker that calls ShareConsumer.run, or read its log. For other consumers, keep "
+        "`ottla topic deliver {name}` running."
+    ),
+)
 CONSUMER_GROUPS: Final = JobKind(
     name=consumer_groups.KIND,
     check="consumer groups",
@@ -187,6 +206,7 @@ KINDS: Final = (
     APPLICATIONS,
     SHARE_GROUPS,
     DEAD_LETTERS,
+    DELAYS,
     CONSUMER_GROUPS,
     BUCKETS,
     BACKUPS,

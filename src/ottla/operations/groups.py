@@ -2,12 +2,14 @@
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from typing import Final
 
 from msgspec.structs import replace
 
-from ottla.client import Admin, ErrorCode, KafkaError, MemberDescription, ShareGroupOffset
+from ottla.client import Admin, AuthorizationError, ErrorCode, KafkaError, MemberDescription, ShareGroupOffset
 from ottla.model import TopicPartition
+from ottla.model.delays import delay_topic, is_retry_topic, retry_topic, waiting_offsets
 from ottla.operations.rows import DeadLetterTopic, GroupDescription, GroupMember, GroupPartition, GroupRow
 from ottla.operations.topics import existing_topics
 
@@ -33,8 +35,10 @@ async def describe_group(admin: Admin, name: str) -> GroupDescription:
     if group.type == "classic" and group.state == "Dead":
         raise KafkaError(ErrorCode.GROUP_ID_NOT_FOUND, f"group {name!r} does not exist")
     owners = {partition: member for member in group.members for partition in member.assignment}
+    queues: set[str] = set()
     if group.type == "share":
         partitions = await _share_partitions(admin, name, owners)
+        queues = {row.topic for row in partitions if not is_retry_topic(row.topic)}
     else:
         committed = await committed_offsets(admin, name)
         keys = sorted({*committed, *owners})
@@ -52,6 +56,8 @@ async def describe_group(admin: Admin, name: str) -> GroupDescription:
         partitions=partitions,
         in_flight=total_if_known([partition.in_flight for partition in partitions]),
         dead_letters=await _dead_letters(admin, name) if group.type == "share" else [],
+        delayed=await count_waiting(admin, queues),
+        waiting_retries=await count_waiting(admin, [retry_topic(name, queue) for queue in queues]),
     )
 
 
@@ -115,6 +121,25 @@ async def bounds(admin: Admin, partitions: Collection[TopicPartition]) -> tuple[
         {partition: listed.offset for partition, listed in starts.items() if not isinstance(listed, KafkaError)},
         {partition: listed.offset for partition, listed in ends.items() if not isinstance(listed, KafkaError)},
     )
+
+
+async def count_waiting(admin: Admin, targets: Iterable[str]) -> int | None:
+    """Return the number of offsets that wait for these topics; None if the user sees no delay topic of theirs."""
+    counts = []
+    for name in map(delay_topic, targets):
+        try:
+            found = await admin.find_topics([name])
+        except AuthorizationError:
+            continue
+        if not found:
+            continue
+        # Without the commits, the count includes the records of the last seconds, which are not deleted yet.
+        committed = {}
+        with suppress(AuthorizationError):
+            committed = await committed_offsets(admin, name)
+        starts, ends = await bounds(admin, [TopicPartition(name, number) for number in found[name].partitions])
+        counts.append(sum(map(len, waiting_offsets(name, committed, starts, ends).values())))
+    return sum(counts) if counts else None
 
 
 def _member(member: MemberDescription) -> GroupMember:

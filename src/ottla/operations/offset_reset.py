@@ -7,6 +7,7 @@ import msgspec
 from msgspec import Struct
 
 from ottla.model import TopicPartition
+from ottla.model.delays import is_retry_topic
 from ottla.operations.errors import OperationError, Warn, raise_first
 from ottla.operations.positions import Position, parse_partition, parse_position, resolve
 from ottla.operations.rows import SeekRow
@@ -89,7 +90,9 @@ async def plan(admin: "Admin", name: str, goal: ResetTarget, chosen: Chosen, war
         }
         if gone := sorted(wanted.keys() - after.keys()):
             warn(f"skipped (nonexistent or without a leader): {', '.join(map(str, gone))}")
-    return [seek_row(name, partition, before.get(partition), after[partition]) for partition in sorted(after)]
+    # A retry topic has finished retries until they are deleted, and those of another group are not this group's.
+    moved = [partition for partition in sorted(after) if chosen or not is_retry_topic(partition.topic)]
+    return [seek_row(name, partition, before.get(partition), after[partition]) for partition in moved]
 
 
 async def carry_out(admin: "Admin", name: str, rows: Sequence[SeekRow]) -> None:

@@ -124,6 +124,9 @@ class GroupDescription(Struct, frozen=True, kw_only=True):
     partitions: list[GroupPartition]
     in_flight: int | None = None
     dead_letters: list[DeadLetterTopic] = []
+    delayed: int | None = None
+    """The jobs that were sent to a share group's topics with a delay, and are not delivered yet."""
+    waiting_retries: int | None = None
 
 
 class BrokerRow(Struct, frozen=True, kw_only=True):

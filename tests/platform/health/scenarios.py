@@ -6,8 +6,8 @@ import asyncio
 import shutil
 import threading
 import time
-from collections.abc import Callable
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
@@ -16,11 +16,12 @@ from urllib.request import Request, urlopen
 
 import pytest
 
+from harness.clusters import ottla_command
 from harness.command import Ottla
 from harness.http_stub import Reply, http_stub
 from harness.http_stub import Request as StubRequest
 from harness.jobs import add_query, add_sink, write
-from harness.processes import wait_until
+from harness.processes import end, spawn, wait_until
 from harness.started import ask
 from harness.streams import read_values
 from ottla import client
@@ -379,6 +380,36 @@ def queue_with_hanging_handler(scene: Scene) -> str:
     return "renewing"
 
 
+def delay_without_worker(scene: Scene) -> str:
+    scene.faults.enter_context(queue(scene, "postponed", 0)).get_many(seconds=0.1)
+    scene.ottla("produce", "postponed", "--delay", "1ms", stdin=b"job\n")
+
+    def follow_the_advice() -> None:
+        with delivering(scene, "postponed"):
+            assert scene.ottla("consume", "postponed", "-o", "start", "-n", "1").stdout == b"job\n"
+
+    scene.faults.callback(follow_the_advice)
+    return "postponed"
+
+
+def delay_for_a_refusing_topic(scene: Scene) -> str:
+    scene.ottla("topic", "create", "keyed", "-c", "cleanup.policy=compact")
+    scene.ottla("produce", "keyed", "--delay", "1ms", stdin=b"without a key\n")
+    scene.faults.callback(scene.ottla, "topic", "trim", "_ottla_delayed_keyed", "-p", "10", "-o", "end", "--yes")
+    scene.faults.enter_context(delivering(scene, "keyed"))
+    return "keyed"
+
+
+@contextmanager
+def delivering(scene: Scene, topic: str) -> Iterator[None]:
+    command = [*ottla_command(), "topic", "deliver", topic]
+    process = spawn(command, stderr=scene.directory / "deliver.log", env=scene.ottla.environment)
+    try:
+        yield
+    finally:
+        assert end(process) == 0
+
+
 def queue_that_gives_up(scene: Scene) -> str:
     with queue(scene, "poisoned", 3, "share.delivery.count.limit=2") as consumer:
         handle(consumer, 4, ("accept", "reject", "release").__getitem__)
@@ -520,6 +551,8 @@ SCENARIOS = (
     ),
     Scenario("dead-letters", "loss", queue_with_dead_letters, "(dead letters: 2)", lose_again=redrive_and_reject),
     Scenario("share-group", "loss", overtaken_queue, f"({DELETED}: 7)", clear=delete_group),
+    Scenario("delay", "stall", delay_without_worker, "no Ottla worker delivers them"),
+    Scenario("delay", "failure", delay_for_a_refusing_topic, "refuses 1 delayed record: "),
     Scenario(
         "consumer-group",
         "loss",

@@ -128,6 +128,8 @@ export interface GroupDescription {
   partitions: GroupPartition[];
   in_flight: Long | null;
   dead_letters: DeadLetterTopic[];
+  delayed: Long | null;
+  waiting_retries: Long | null;
 }
 
 export interface GroupDetail {

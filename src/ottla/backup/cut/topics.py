@@ -18,6 +18,7 @@ from ottla.backup.cut.target import Target, partitions_of, with_topics
 from ottla.backup.deviations import Cause
 from ottla.backup.layout import REPARTITION_SUFFIX, PartitionState, Point, TopicOffsets, TopicState
 from ottla.model import TopicPartition
+from ottla.model.delays import queue_of
 from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS
 from ottla.services.state_topics import is_state_topic
 
@@ -174,7 +175,7 @@ class _Chooser:
         is_current = later is not None and later.topic_id == topic.topic_id
         if later is not None and is_current and later.configs != topic.configs:
             self.deviations[Cause.SETTINGS].add(name)
-        is_repartition = name.endswith(REPARTITION_SUFFIX)
+        is_trimmed = name.endswith(REPARTITION_SUFFIX) or queue_of(name) is not None
         for index, state in enumerate(topic.partitions):
             partition = TopicPartition(name, index)
             before = self._interval.before.offsets(topic.topic_id, partition)
@@ -189,9 +190,9 @@ class _Chooser:
             elif self._survey.partitions[partition].lacks_records:
                 self.deviations[Cause.COMPACTED if _is_compacted(topic) else Cause.NOT_COPIED].add(name)
             # No backup has what retention deleted before it began, but an application still needed its own records.
-            elif state.start_offset > start and after.stop > 0 and (self._interval.earlier or is_repartition):
+            elif state.start_offset > start and after.stop > 0 and (self._interval.earlier or is_trimmed):
                 self.deviations[Cause.NOT_COPIED].add(name)
-            if after.start > max(start, state.start_offset) and not is_repartition:
+            if after.start > max(start, state.start_offset) and not is_trimmed:
                 self.deviations[Cause.LOG_START].add(name)
 
 

@@ -15,7 +15,7 @@ from ottla.backup.layout import Point, TopicState
 from ottla.backup.restore.moment import MomentReader
 from ottla.backup.restore.service_topics import Role, ServiceTopics
 from ottla.backup.store import BackupStore
-from ottla.backup.topic_selection import consequences_without
+from ottla.backup.topic_selection import consequences_without, matches
 from ottla.model.counts import count_text
 from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
@@ -40,7 +40,7 @@ async def select(store: BackupStore, journal: Journal, at_ms: int | None, patter
     if not patterns or not points:
         return Selection(target=await _target(store, journal, points, points, at_ms))
     topics = {topic.name: topic for point in points for topic in point.topics if topic.name not in COORDINATOR_TOPICS}
-    kept = {name for name in topics if any(fnmatchcase(name, pattern) for pattern in patterns)}
+    kept = {name for name in topics if matches(name, patterns)}
     kept.update(await _schema_topics(store, journal, [topic for topic in topics.values() if topic.name not in kept]))
     kept.update(COORDINATOR_TOPICS)
     narrowed = [_narrowed(point, kept) for point in points]

@@ -110,6 +110,8 @@ def describe(names: tuple[str, ...], *, watch: float | None, connection: Connect
     (`lag`) counts the later offsets that are not finished, including the records in flight, which members have
     acquired. Warnings name the cause of a stall, and the latest records that were given up. Apache Kafka reports
     neither these nor the records in flight. The members of a streams group are shown with their tasks.
+
+    Delayed jobs and waiting retries are not in the backlog until they are due.
     """
     from ottla.cli.output.groups import print_description
 
@@ -172,7 +174,8 @@ def seek(
     offset's metadata; --to-group NAME clears the metadata and keeps the offsets. A streams application or SQL query
     keeps the part that describes its state.
 
-    A share group gets new start offsets, and receives all later records again, even those that it has accepted.
+    A share group gets new start offsets, and receives all later records again, even those that it has accepted. Its
+    stored retries are kept.
     """
     if sum(option is not None for option in (target, to_group, to_file)) != 1:
         raise click.UsageError("pass one of --to, --to-group and --to-file")
@@ -206,8 +209,12 @@ def seek(
 @yes_option
 @connection_options
 def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
-    """Delete groups and their committed offsets. The groups must have no active members."""
+    """Delete groups and their committed offsets, and the stored retries of share groups.
+
+    The groups must have no active members.
+    """
     from ottla.cli.errors.messages import say_outcomes
+    from ottla.operations.changes.deletions import delete_groups
 
     preview = []
     if not yes:
@@ -216,10 +223,11 @@ def delete(names: tuple[str, ...], *, yes: bool, connection: Connection) -> int:
         described = run_client(with_admin(connection, lambda admin: _describe_all(admin, names)))
         preview = [
             f"{group.group}: {group.state}, {count_text(len(group.partitions), 'offset')}, {lag_text(group)}"
+            + (f", waiting retries {group.waiting_retries:,}" if group.waiting_retries else "")
             for group in described
         ]
     confirm(f"Delete {', '.join(names)}?", preview, yes=yes)
-    return say_outcomes("deleted", run_client(with_admin(connection, lambda admin: admin.delete_groups(names))))
+    return say_outcomes("deleted", run_client(with_admin(connection, lambda admin: delete_groups(admin, names))))
 
 
 @command.command(name="delete-offsets")

@@ -53,6 +53,21 @@ Examples:
 """
 
 
+def _delay(_ctx: click.Context, _parameter: click.Parameter, text: str | None) -> int | None:
+    if text is None:
+        return None
+    from ottla.model.delays import DELAY_MS_MAX
+    from ottla.operations.positions import parse_duration
+
+    try:
+        delay_ms = parse_duration(text)
+    except ValueError as error:
+        raise click.BadParameter(str(error)) from None
+    if delay_ms > DELAY_MS_MAX:
+        raise click.BadParameter(f"{text!r} is longer than ten years")
+    return delay_ms
+
+
 @click.command(name="produce", context_settings=HELP_NAMES, epilog=EXAMPLES)
 @click.argument("topic", shell_complete=complete_topic)
 @click.argument("files", metavar="[FILE]...", nargs=-1, type=click.Path(exists=True, dir_okay=False, allow_dash=True))
@@ -93,6 +108,14 @@ Examples:
 @registry_option
 @csv_options
 @click.option("--timestamp", "timestamp_ms", type=Number(0), metavar="MS", help="The timestamp of every record.")
+@click.option(
+    "--delay",
+    "delay_ms",
+    metavar="DURATION",
+    callback=_delay,
+    help="Deliver each record after this time, such as 90s or 1d12h. That takes a running worker, or `ottla topic "
+    "deliver`.",
+)
 @click.option(
     "--keep-partitions/--no-keep-partitions",
     default=None,
@@ -179,7 +202,7 @@ class _InputFormat(NamedTuple):
 
 
 def _parser(form: str, options: ProduceOptions, *, has_schemas: bool, has_key_schema: bool) -> Parse | None:
-    parse = parser(form, options, always=has_schemas or options.key_field is not None)
+    parse = parser(form, options, always=has_schemas or options.key_field is not None or bool(options.delay_ms))
     if parse is None or options.key_field is None:
         return parse
     from ottla.cli.records.json_input.keys import with_key_field
@@ -417,6 +440,7 @@ class _InputSender:
                     partition=partition,
                     headers=headers,
                     timestamp_ms=timestamp,
+                    delay_ms=self._options.delay_ms,
                     delivery=delivery,
                 )
             except ValueError as error:

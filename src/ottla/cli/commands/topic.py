@@ -1,4 +1,4 @@
-"""`ottla topic`: create, list, describe, alter, add-partitions, trim, erase, erasures, restore, delete."""
+"""`ottla topic`: create, list, describe, alter, add-partitions, trim, erase, erasures, restore, deliver, delete."""
 
 from collections.abc import Mapping, Sequence
 from typing import TYPE_CHECKING, Any
@@ -365,11 +365,31 @@ def restore(*, connection: Connection, **arguments: Any) -> None:
 
 
 @command.command()
+@click.argument("names", metavar="NAME...", nargs=-1, required=True, shell_complete=complete_topic)
+@connection_options
+def deliver(names: Sequence[str], *, connection: Connection) -> None:
+    """Append delayed records to their topics when they are due, until Ctrl-C.
+
+    Ottla's workers do this themselves. Keep the command running for a topic that has only other consumers. Several
+    copies share the work.
+    """
+    from ottla.model.delays import queue_of
+
+    for name in names:
+        if (queue := queue_of(name)) is not None:
+            raise Failure(
+                f"{name} holds delayed jobs or retries of {queue}",
+                f"pass {queue}. Only a worker of its own group, such as `ottla work`, delivers a retry.",
+            )
+    run_client(_deliver(connection, names))
+
+
+@command.command()
 @click.argument("names", metavar="NAME|PATTERN...", nargs=-1, required=True, shell_complete=complete_topic)
 @yes_option
 @connection_options
 def delete(names: Sequence[str], *, yes: bool, connection: Connection) -> int:
-    """Delete topics and all their records.
+    """Delete topics and all their records, also the delayed ones and the stored retries.
 
     Shows a preview and asks for confirmation. A PATTERN (wildcards * and ?) skips the state topics of the schema
     registry, Connect, SQL and tiered storage.
@@ -483,17 +503,37 @@ def _with(topic: "TopicMetadata", partitions: "Mapping[int, PartitionMetadata]")
 
 async def _backlogs(connection: Connection, names: Sequence[str]) -> list[str]:
     from ottla.operations.changes.backlogs import backlog_warnings
+    from ottla.operations.changes.deletions import topics_of_queues
 
     async with connection.admin() as admin:
-        return [f"{topic}: {warning}" for topic, warning in await backlog_warnings(admin, names)]
+        warnings = [f"{topic}: {warning}" for topic, warning in await backlog_warnings(admin, names)]
+        return warnings + [f"{name} is deleted too." for name in await topics_of_queues(admin, names)]
 
 
 async def _delete(connection: Connection, names: Sequence[str]) -> "dict[str, KafkaError | None]":
+    from ottla.operations.changes.deletions import delete_topics
     from ottla.operations.tiered_topics import protect_metadata_topic
 
     async with connection.admin() as admin:
         await protect_metadata_topic(admin, names, "delete")
-        return await admin.delete_topics(names)
+        return await delete_topics(admin, names)
+
+
+async def _deliver(connection: Connection, names: Sequence[str]) -> None:
+    import asyncio
+    import signal
+    from contextlib import suppress
+
+    from ottla.client._internal import keep_delivering
+
+    task = asyncio.current_task()
+    assert task is not None
+    for number in (signal.SIGINT, signal.SIGTERM):
+        asyncio.get_running_loop().add_signal_handler(number, task.cancel)
+    with suppress(asyncio.CancelledError):
+        async with connection.admin() as admin:
+            await admin.describe_topics(names)
+            await keep_delivering(admin, names, lambda: say(f"delivering the delayed records of {', '.join(names)}"))
 
 
 async def _partitions_plan(

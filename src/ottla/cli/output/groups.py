@@ -52,6 +52,7 @@ def print_description(group: GroupDescription, *, wide: bool) -> None:
         head.append(f"in flight {UNKNOWN}" if group.in_flight is None else f"in flight {group.in_flight:,}")
     if group.dead_letters:
         head.append(_dead_letters_text(group))
+    head += waiting_texts(group)
     head.append(f"coordinator {group.coordinator}")
     if group.assignor:
         head.append(f"assignor {group.assignor}")
@@ -63,6 +64,12 @@ def print_description(group: GroupDescription, *, wide: bool) -> None:
         print_columns(group.members, STREAMS_MEMBERS if group.type == "streams" else MEMBERS, wide=wide)
     if waiting := [row.topic for row in group.dead_letters if row.waiting]:
         put(f"\ndead letters wait in {', '.join(waiting)}: `ottla dead-letters list {shlex.quote(group.group)}`\n")
+
+
+def waiting_texts(group: GroupDescription) -> list[str]:
+    """Return the counts of the jobs that are not due yet, for a group that has had any."""
+    counts = {"delayed": group.delayed, "waiting retries": group.waiting_retries}
+    return [f"{name} {count:,}" for name, count in counts.items() if count is not None]
 
 
 def lag_text(group: GroupDescription) -> str:

@@ -33,6 +33,7 @@ class ProduceOptions(Struct, frozen=True, kw_only=True):
     empty_is_null: bool = False
     timestamp_ms: int | None = None
     rate: int | None = None
+    delay_ms: int | None = None
 
 
 T = TypeVar("T")

@@ -18,7 +18,7 @@ from typing import Final
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.client._admin.topics import delete_records
+from ottla.client._admin.topics import delete_records, list_offsets
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.outage_log import logger
 from ottla.client._consumer.consumer import Consumer
@@ -54,6 +54,7 @@ RECORD_OVERHEAD: Final = 500
 IDLE_SECONDS: Final = 5.0
 DELETE_SECONDS: Final = 10.0
 """The interval at which moved records are deleted."""
+TRIM_CHECK_SECONDS: Final = 1.0
 STOP_SECONDS: Final = 5.0
 """How long a stop waits for the records that are being moved, which would otherwise be repeated."""
 WRITE_TIMEOUT_MS: Final = 30_000
@@ -96,7 +97,11 @@ class _Level:
         self.has_moved = False
         self.size = 0
         self.committed = 0
+        self.committed_earlier = 0
+        """At the last deletion. Deleting only up to it leaves a backup the time to copy what its restore point has."""
         self.deleted = 0
+        self.checked_at = -inf
+        """When the start offset was last looked up."""
 
     def add(self, record: ConsumerRecord[bytes, bytes]) -> None:
         delay, headers = unwrap_delay(record.headers)
@@ -107,6 +112,10 @@ class _Level:
             size += len(value or b"")
         self.records.append(_Waiting(record.offset, record.key, record.value, headers, delay, due_ms, leaves_ms, size))
         self.size += size
+
+    def drop_before(self, offset: float) -> None:
+        while self.records and self.records[0].offset < offset:
+            self.size -= self.records.popleft().size
 
     def take_until(self, now_ms: int) -> list[_Waiting]:
         taken = []
@@ -173,7 +182,10 @@ class Mover(RebalanceListener):
 
     async def on_revoked(self, partitions: Collection[TopicPartition]) -> None:
         async with self._moving:
-            await self._delete_moved({partition: self._levels.pop(partition) for partition in partitions})
+            # All of them, because the commits of a group without members expire.
+            await self._delete_before({partition: self._levels[partition].committed for partition in partitions})
+            for partition in partitions:
+                del self._levels[partition]
 
     def _seconds_to_wait(self) -> float:
         times = [level.records[0].leaves_ms for level in self._levels.values() if level.records]
@@ -188,19 +200,35 @@ class Mover(RebalanceListener):
                 await self._write(records)
                 await self._commit()
             if self._loop.time() >= self._deleted_at + DELETE_SECONDS:
-                await self._delete_moved(self._levels)
+                await self._delete_moved()
             self._limit_fetching()
 
     async def _take_leaving(self) -> list[_Waiting]:
         for partition, level in self._levels.items():
             if partition.partition == CLOCK_PARTITION:
-                level.records.clear()
-                level.size = 0
+                level.drop_before(inf)
         if not any(level.records for level in self._levels.values()):
             return []
         await self._clock.synchronize()
         now_ms = self._clock.now_ms()
+        await self._drop_trimmed(now_ms)
         return [record for level in self._levels.values() for record in level.take_until(now_ms)]
+
+    async def _drop_trimmed(self, now_ms: int) -> None:
+        """Forget the records that a user has deleted while they were held here."""
+        now = self._loop.time()
+        leaving = [
+            partition
+            for partition, level in self._levels.items()
+            if level.records and level.records[0].leaves_ms <= now_ms and now >= level.checked_at + TRIM_CHECK_SECONDS
+        ]
+        if not leaving:
+            return
+        starts = await list_offsets(self._cluster, dict.fromkeys(leaving, "earliest"), read_committed=False)
+        for partition, start in starts.items():
+            self._levels[partition].checked_at = now
+            if not isinstance(start, KafkaError):
+                self._levels[partition].drop_before(start.offset)
 
     async def _write(self, records: list[_Waiting]) -> None:
         """Write each record to its target, or else to its next level."""
@@ -286,9 +314,15 @@ class Mover(RebalanceListener):
         for partition, offset in offsets.items():
             self._levels[partition].committed = offset
 
-    async def _delete_moved(self, levels: dict[TopicPartition, _Level]) -> None:
+    async def _delete_moved(self) -> None:
         self._deleted_at = self._loop.time()
-        offsets = {partition: level.committed for partition, level in levels.items() if level.committed > level.deleted}
+        await self._delete_before({partition: level.committed_earlier for partition, level in self._levels.items()})
+        for level in self._levels.values():
+            level.committed_earlier = level.committed
+
+    async def _delete_before(self, wanted: dict[TopicPartition, int]) -> None:
+        levels = self._levels
+        offsets = {partition: offset for partition, offset in wanted.items() if offset > levels[partition].deleted}
         if not offsets:
             return
         # After a failure, the next deletion includes these records.

@@ -1,10 +1,12 @@
 """Runs a task for each delay topic while that topic exists, and starts it again after a failure."""
 
 import asyncio
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
+from functools import partial
 from typing import Final
 
+from ottla.client._admin.admin import Admin
 from ottla.client._admin.delay_topics import look_up, require_mover_rights
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.outage_log import logger
@@ -22,6 +24,15 @@ DENIED_SECONDS: Final = 60.0
 RESTART_SECONDS: Final = (0.5, 15.0)
 
 Work = Callable[[], Awaitable[None]]
+
+
+async def keep_delivering(admin: Admin, targets: Collection[str], started: Callable[[], object]) -> None:
+    """Deliver the delayed records of topics until the task is cancelled. Raises ``AuthorizationError`` at the start."""
+    cluster = admin._cluster  # noqa: SLF001 - not part of the public interface
+    for target in targets:
+        await require_mover_rights(cluster, target, reads_target=False)
+    started()
+    await watch_delay_topics(cluster, {target: partial(deliver_delayed, cluster, target) for target in targets})
 
 
 async def deliver_delayed(cluster: Cluster, target: str, *, first_move: asyncio.Lock | None = None) -> None:

@@ -301,10 +301,11 @@ class Producer:
         partition: int | None = None,
         headers: Headers = (),
         timestamp_ms: int | None = None,
+        delay_ms: float | None = None,
     ) -> None:
         """Queue a record whose result ``delivery`` counts. Waits only for metadata and for room in the buffer."""
         receipt = await self.send_soon(
-            topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms
+            topic, value, key=key, partition=partition, headers=headers, timestamp_ms=timestamp_ms, delay_ms=delay_ms
         )
         receipt.count_in(delivery)
 
@@ -518,7 +519,7 @@ class Producer:
         if self._delay_topics is None:
             from ottla.client._producer.delayed import DelayTopics  # noqa: PLC0415 - only for delayed records
 
-            self._delay_topics = DelayTopics(self._cluster)
+            self._delay_topics = DelayTopics(self._running())
         transactions = self._transactions
         number = 0 if transactions is None else transactions.number
         topic, partition, headers = await self._delay_topics.redirect(target.known, headers, delay)

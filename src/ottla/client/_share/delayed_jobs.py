@@ -173,17 +173,20 @@ class DelayedJobs:
     async def _delete_finished(self, partition: TopicPartition) -> None:
         """Keep deleting the retries that the group is done with. Raises ``KafkaError`` if the topic is deleted."""
         deleted = 0
+        # One interval behind, or a health check could see the log start beyond the start offset that it has read.
+        finished = 0
         while True:
             await asyncio.sleep(DELETE_SECONDS)
             try:
+                if finished > deleted:
+                    result = (await delete_records(self._cluster, {partition: finished}))[partition]
+                    deleted = deleted if isinstance(result, KafkaError) else finished
                 start = await self._start_offset(partition)
-                if start is not None and start > deleted:
-                    result = (await delete_records(self._cluster, {partition: start}))[partition]
-                    deleted = deleted if isinstance(result, KafkaError) else start
             except (ConnectionError, KafkaError):
                 continue
             if start is None:
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the group has no offset in {partition}")
+            finished = start
 
     async def _start_offset(self, partition: TopicPartition) -> int | None:
         """Return the group's stored start offset; None if it has none. Raises ``KafkaError``."""

@@ -18,6 +18,7 @@ from ottla.console.routes.listing import Listing, ListParameters, listing
 from ottla.console.routes.responses import GroupDetail, OffsetReset
 from ottla.console.routes.topics import Offset
 from ottla.operations import groups, offset_reset
+from ottla.operations.changes.deletions import delete_groups
 from ottla.operations.errors import raise_first
 from ottla.operations.rows import GroupDescription
 from ottla.services.http import HttpError, path_value
@@ -67,7 +68,7 @@ async def delete_group(request: Request, backends: Backends) -> Any:
     parameters(request, Input)
     name = path_value(request, "group")
     warnings = await _refuse_running_sink(backends, name)
-    raise_first(await backends.admin.delete_groups([name]))
+    raise_first(await delete_groups(backends.admin, [name]))
     return {"name": name, "warnings": warnings}
 
 

@@ -14,6 +14,7 @@ from ottla.console.monitor.topics import TopicSummary, known_offsets, state_owne
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.listing import Listing, ListParameters, listing
 from ottla.console.routes.responses import ListedTopic, TopicDetail, Trimmed
+from ottla.operations.changes.deletions import delete_topics
 from ottla.operations.changes.losses import Loss
 from ottla.operations.changes.partitions import preview_new_partitions, refuse_compacted, trim_partitions
 from ottla.operations.changes.units import without_units
@@ -118,7 +119,7 @@ async def delete_topic(request: Request, backends: Backends) -> Any:
     topic = await existing_topic(request, backends.admin)
     _refuse_state_topic(topic, "deleted")
     await protect_metadata_topic(backends.admin, [topic.name], "delete")
-    raise_first(await backends.admin.delete_topics([topic.name]))
+    raise_first(await delete_topics(backends.admin, [topic.name]))
     return {"name": topic.name}
 
 

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from ottla.model.delays import is_delay_topic
 from ottla.monitoring.discovery import QUERY_GROUP
 from ottla.monitoring.jobs import JobStatus
 from ottla.monitoring.observers.cluster import ObservedCluster
@@ -13,7 +14,11 @@ SINK_GROUP_PREFIX: Final = "connect-"
 
 async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     """Return only the groups with a loss."""
-    groups = {name: group for name, group in cluster.snapshot.groups.items() if group.type != "share"}
+    groups = {
+        name: group
+        for name, group in cluster.snapshot.groups.items()
+        if group.type != "share" and not is_delay_topic(name)
+    }
     # A member may have read the records, and not yet have committed their offsets.
     certain = [name for name, group in groups.items() if group.members == 0 and not _counts_itself(cluster, name)]
     known = await known_gaps(cluster, KIND, groups, to_store=certain)

@@ -56,6 +56,8 @@ function Sections({ group, lag }: GroupDetail) {
           [terms.lag]: (isPartial ? "≥ " : "") + count(group.lag),
           ...(isShare && { "In flight": countOrUnknown(group.in_flight) }),
           ...(hasDeadLetterTopic && { "Dead letters": waitingText(group.dead_letters) }),
+          ...(group.delayed !== null && { Delayed: count(group.delayed) }),
+          ...(group.waiting_retries !== null && { "Waiting retries": count(group.waiting_retries) }),
           Members: group.members.length,
           Protocol: group.type,
           Assignor: group.assignor || UNKNOWN,

@@ -8,6 +8,7 @@ from ottla.broker.authorization.access import Access, Denial, topic, transaction
 from ottla.broker.authorization.responses import Handle, refuse_items
 from ottla.broker.server.results import amend
 from ottla.model import Uuid
+from ottla.model.delays import is_delay_topic, target_of
 from ottla.net.connection import CloseConnection
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.wire.conditions import withhold_offset
@@ -37,6 +38,8 @@ KEY_INDEX: Final = "ottla.key.index"
 def produce(access: Access, request: ProduceRequest, handle: Handle) -> Any:
     """Write on the transactional id, if there is one, and on each topic. With acks=0 a denial closes the connection.
 
+    A delay topic also needs Write on its target, to which workers copy the records with their own permissions.
+
     Only a user with Read on the topic learns from a conflict whether a key has records, and at which offset.
     """
     name = request.transactional_id
@@ -45,6 +48,7 @@ def produce(access: Access, request: ProduceRequest, handle: Handle) -> Any:
     unreadable: list[TopicProduceData] = []
     for data in request.topic_data:
         denial = whole or access.check_topic(Operation.WRITE, data.name, data.topic_id)
+        denial = denial or _check_delay_target(access, data)
         denials.append(denial)
         if denial is None and _has_unreadable_keys(access, data):
             unreadable.append(data)
@@ -212,13 +216,23 @@ def _produce_allowed(request: ProduceRequest, handle: Handle, denials: list[Deni
     return _close_after(result, f"produce with acks=0 failed: {ErrorCode(first.code).name}")
 
 
+def _check_delay_target(access: Access, data: TopicProduceData) -> Denial | None:
+    name = _writable_name(access, data)
+    if not is_delay_topic(name):
+        return None
+    return access.check(Operation.WRITE, topic(target_of(name, access.image().topics)))
+
+
+def _writable_name(access: Access, data: TopicProduceData) -> str:
+    # Write was allowed in this turn, so the topic of an id exists.
+    return data.name if data.topic_id == Uuid.ZERO else access.image().topics_by_id[data.topic_id].name
+
+
 def _has_unreadable_keys(access: Access, data: TopicProduceData) -> bool:
     """Return True for a topic with a key index that the user may not read. The user may write to it."""
-    image = access.image()
-    # Write was allowed in this turn, so the topic of an id exists.
-    name = data.name if data.topic_id == Uuid.ZERO else image.topics_by_id[data.topic_id].name
+    name = _writable_name(access, data)
     # Other topics have no conflicts, and are spared a second decision for each request.
-    return KEY_INDEX in image.topic_config(name) and not access.allows(Operation.READ, topic(name))
+    return KEY_INDEX in access.image().topic_config(name) and not access.allows(Operation.READ, topic(name))
 
 
 def _withhold_offsets(unreadable: list[TopicProduceData], response: ProduceResponse) -> None:

@@ -1,0 +1,85 @@
+"""Delay topics: records that are overdue because nothing moves them, and records that their target refuses."""
+
+from contextlib import aclosing, suppress
+from typing import Final
+
+from ottla.client import AuthorizationError, Consumer, ConsumerRecord
+from ottla.client._internal import ClusterSnapshot
+from ottla.model import TopicPartition
+from ottla.model.counts import count_text
+from ottla.model.delays import (
+    REFUSED_PARTITION,
+    is_delay_topic,
+    is_retry_topic,
+    target_of,
+    unwrap_delay,
+    waiting_offsets,
+)
+from ottla.monitoring.jobs import STALL_SECONDS, JobStatus, Stall
+from ottla.monitoring.loss_topic import connection_options
+from ottla.monitoring.observers.cluster import ObservedCluster
+
+SAMPLE_RECORDS: Final = 100
+"""Of each level. Its first records are also about the first that are due."""
+SAMPLE_BYTES: Final = 16 * 1024
+
+
+async def observe(cluster: ObservedCluster) -> list[JobStatus]:
+    """Return a job for each delay topic, with the name of its target."""
+    snapshot = cluster.snapshot
+    names = [topic.name for topic in snapshot.topics]
+    waiting: dict[str, dict[TopicPartition, range]] = {}
+    for name in filter(is_delay_topic, names):
+        committed = snapshot.groups[name].offsets if name in snapshot.groups else {}
+        waiting[name] = waiting_offsets(name, committed, snapshot.start_offsets, snapshot.end_offsets)
+    jobs = []
+    for name, levels in waiting.items():
+        records = await _first_records(cluster, levels) if levels else []
+        jobs.append(_status(cluster, name, target_of(name, names), levels, records))
+    return jobs
+
+
+def _status(
+    cluster: ObservedCluster, name: str, target: str, levels: dict[TopicPartition, range], records: list[ConsumerRecord]
+) -> JobStatus:
+    groups = cluster.snapshot.groups
+    has_movers = name in groups and groups[name].members != 0
+    if refused := levels.get(TopicPartition(name, REFUSED_PARTITION)):
+        errors = (unwrap_delay(record.headers)[0].error for record in records)
+        reason = next(filter(None, errors), f"the reason is in the headers of {name}-{REFUSED_PARTITION}")
+        failure = f"the topic refuses {count_text(len(refused), 'delayed record')}: {reason}"
+        return JobStatus(name=target, state="failed", failure=failure)
+    due_times = [unwrap_delay(record.headers)[0].due_at(record.timestamp) for record in records]
+    seconds = (cluster.now_ms - min(due_times, default=cluster.now_ms)) / 1000
+    if seconds <= 0:
+        return JobStatus(name=target, state="running" if has_movers else "paused")
+    if has_movers:
+        cause = f"delayed records are overdue, although workers run; an open transaction in {name} holds them back too"
+        return JobStatus(name=target, state="running", stall=Stall(cause, seconds))
+    cause = "delayed records are overdue, because no Ottla worker delivers them"
+    if _is_consumed(cluster.snapshot, target):
+        return JobStatus(name=target, state="running", stall=Stall(cause, seconds))
+    # Like the backlog of a group without members, this may be intended.
+    is_notable = seconds >= STALL_SECONDS and not is_retry_topic(target)
+    warnings = (f"{cause}; `ottla topic deliver {target}` does",) if is_notable else ()
+    return JobStatus(name=target, state="paused", warnings=warnings)
+
+
+def _is_consumed(snapshot: ClusterSnapshot, topic: str) -> bool:
+    active = (group for group in snapshot.groups.values() if group.members)
+    return any(partition.topic == topic for group in active for partition in (*group.offsets, *group.backlog))
+
+
+async def _first_records(cluster: ObservedCluster, levels: dict[TopicPartition, range]) -> list[ConsumerRecord]:
+    """Return the first records of each level; none if the user may not read them."""
+    ranges = {level: offsets[:SAMPLE_RECORDS] for level, offsets in levels.items()}
+    records: list[ConsumerRecord] = []
+    consumer: Consumer[bytes, bytes] = Consumer(
+        **connection_options(cluster.clients), max_partition_fetch_bytes=SAMPLE_BYTES, prefetch_bytes=SAMPLE_BYTES
+    )
+    with suppress(AuthorizationError):
+        async with consumer, aclosing(consumer.read_ranges(ranges, skip_deleted=True)) as batches:
+            async for batch in batches:
+                records += batch
+                consumer.pause(TopicPartition(batch.topic, batch.partition))
+    return records
