@@ -9,6 +9,7 @@ one replay.
 import dataclasses
 import re
 import sys
+from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
@@ -16,6 +17,7 @@ from functools import cached_property, partial, singledispatchmethod
 from pathlib import PurePath
 from types import CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
 from typing import Any, Final, ForwardRef, get_args, get_origin, get_type_hints
+from uuid import uuid4
 
 from msgspec import Struct
 
@@ -26,19 +28,24 @@ from ottla.model.models import is_model
 _LIBRARIES: Final = frozenset({"ottla", "msgspec", "pydantic", "pydantic_core", "attr", "attrs", "typing_extensions"})
 _VALUE_MODULES: Final = frozenset({"builtins", "datetime", "decimal", "fractions", "re", "uuid", "zoneinfo"})
 """The ``repr`` of their objects is the value."""
-_GENERATED: Final = r"_abc_|__pydantic_|__msgspec_|__class_vars__|__signature__|__private_attributes__|__slotnames__"
+_GENERATED: Final = (
+    r"_abc_|__annotat|__pydantic_|__msgspec_|__class_vars__|__signature__|__private_attributes__|__slotnames__"
+)
 _NOT_BEHAVIOUR: Final = frozenset({"__doc__", "__module__", "__firstlineno__", "__dict__", "__weakref__"})
 PARTS_MAX: Final = 200_000
-"""A fold may name a registry or a cache that leads to the whole program."""
+"""Of the values that have parts. A fold may name a registry or a cache that leads to the whole program."""
 
 
 def code_digest(root: Any) -> bytes:
-    """Return the digest of a value and of all that it refers to."""
+    """Return the digest of a value and of all that it refers to; a random one if that is too much."""
     texts: list[bytes] = []
     numbers: dict[int, int] = {}
     alive = []  # So that no id is used twice.
     stack = [root]
-    while stack and len(texts) < PARTS_MAX:
+    opened = 0
+    while stack:
+        if opened > PARTS_MAX:
+            return uuid4().hex.encode()  # A digest of the beginning would miss changes in the rest.
         value = stack.pop()
         if _may_refer_to_itself(type(value)):
             if id(value) in numbers:
@@ -52,7 +59,9 @@ def code_digest(root: Any) -> bytes:
             text = type(value).__name__
             parts = []
         texts.append(f"{text}/{len(parts)}".encode(errors="backslashreplace"))
-        stack += reversed(parts)
+        if parts:
+            opened += 1
+            stack += reversed(parts)
     return digest_of(texts).encode()
 
 
@@ -76,13 +85,30 @@ def _describe(value: Any) -> tuple[str, list[Any]]:
         return "generic", [origin, *get_args(value)]
     if isinstance(value, type):
         return value.__name__, [] if _is_library(value.__module__) else list(_class_parts(value))
-    if isinstance(value, Mapping) and _is_library(kind.__module__):
-        return kind.__name__, [part for item in list(value.items()) for part in item]
-    if isinstance(value, list | tuple | set | frozenset):
-        return kind.__name__, sorted(value, key=_plain_repr) if isinstance(value, set | frozenset) else list(value)
+    items = _items(value)
+    if items is not None and _is_library(kind.__module__):
+        return kind.__name__, items
     if (wrapped := _wrapped(value)) is not None:
         return kind.__name__, wrapped
-    return _describe_object(value)
+    text, parts = _describe_object(value)
+    return text, [*parts, *(items or ())]
+
+
+def _items(value: Any) -> list[Any] | None:
+    """Return the content of a container, or of a subclass of a number or a text; None for any other value."""
+    kind = type(value)
+    is_library = _is_library(kind.__module__)
+    # An application's own mapping may read a database. Its attributes describe it.
+    if isinstance(value, Mapping if is_library else dict):
+        return [part for item in list(value.items()) for part in item]
+    if isinstance(value, set | frozenset):
+        return sorted(value, key=_plain_repr)
+    if isinstance(value, list | tuple | deque):
+        return list(value)
+    if not is_library and isinstance(value, int | float | str | bytes):
+        builtin: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
+        return [builtin.__repr__(value)]
+    return None
 
 
 def _describe_object(value: Any) -> tuple[str, list[Any]]:
@@ -166,7 +192,7 @@ def _class_parts(kind: Any) -> Iterator[Any]:
         yield [(field.name, field.default, field.default_factory) for field in dataclasses.fields(kind)]
     for name, member in list(vars(kind).items()):
         is_cache = issubclass(kind, Enum) and name == "_value2member_map_"
-        if name not in _NOT_BEHAVIOUR and not is_cache and not re.match(_GENERATED, name) and "annotat" not in name:
+        if name not in _NOT_BEHAVIOUR and not is_cache and not re.match(_GENERATED, name):
             yield name, member
 
 

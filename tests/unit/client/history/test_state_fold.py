@@ -13,10 +13,11 @@ from typing import Any
 import pytest
 
 from ottla.client import ConfigError, EventStore
+from ottla.client._history import code_digest
 from ottla.client._history.state_fold import StateFold
 
 PROGRAM = """
-import enum, functools, logging, types
+import collections, enum, functools, logging, types, typing
 from dataclasses import dataclass, field
 from decimal import Decimal
 from msgspec import Struct
@@ -31,6 +32,20 @@ class Request:
         raise RuntimeError("outside of a request")
 
 settings = types.SimpleNamespace(floor=11, request=Request())
+
+class Table(dict):
+    pass
+
+class Cents(int):
+    pass
+
+class Band(typing.NamedTuple):
+    low: int
+
+    def width(self):
+        return 21
+
+RATES["more"] = (Table(usd=22), Cents(23), Band(0), collections.deque([24]))
 
 class Tier(enum.Enum):
     GOLD = "gold"
@@ -53,6 +68,9 @@ class Account:
     @property
     def fee(self):
         return 8
+
+    def annotate(self):
+        return 25
 
 @functools.cache
 def rounded(amount, digits=2):
@@ -106,6 +124,11 @@ CHANGES = [
     ("return 9", "return 4"),
     ("floor=11", "floor=4"),
     ("make(3)", "make(4)"),
+    ("return 21", "return 4"),
+    ("usd=22", "usd=4"),
+    ("Cents(23)", "Cents(4)"),
+    ("[24]", "[4]"),
+    ("return 25", "return 4"),
 ]
 
 
@@ -120,8 +143,19 @@ def digest_of(program: str, monkeypatch: pytest.MonkeyPatch, name: str = "bank")
 def test_each_change_of_behaviour_changes_the_digest(monkeypatch: pytest.MonkeyPatch) -> None:
     digest = digest_of(PROGRAM, monkeypatch)
     assert digest_of("# A comment.\n" + PROGRAM, monkeypatch, "moved") == digest
-    for old, new in CHANGES:
-        assert digest_of(PROGRAM.replace(old, new), monkeypatch) != digest, old
+    assert [old for old, new in CHANGES if digest_of(PROGRAM.replace(old, new), monkeypatch) == digest] == []
+
+
+def test_a_large_table_hides_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(code_digest, "PARTS_MAX", 100)
+
+    def digest(table: list[Any], fold_version: str) -> bytes:
+        return StateFold(int, lambda state, event: state + table[event], inputs=(fold_version,)).digest
+
+    numbers = list(range(200))
+    assert digest(numbers, "1") == digest(numbers, "1")
+    for table in (numbers, [[number] for number in numbers]):
+        assert digest(table, "1") != digest(table, "2")
 
 
 @pytest.mark.slow
