@@ -4,7 +4,7 @@
 lists, dataclasses, ``msgspec.Struct``, pydantic's models) are JSON. A union of classes has the class name in ``type``,
 as ``EventStore`` writes it.
 
-An object of a declared dataclass, struct or model is read back when it is written, and refused if it has changed.
+An object of a declared dataclass or struct is read back when it is written, and refused if it has changed.
 """
 
 import struct
@@ -122,8 +122,10 @@ def _also_as_event(decode: Callable[[bytes], Any], model: Any) -> Callable[[byte
 
 
 def _has_classes(kind: Any) -> bool:
-    """Return True for a dataclass, a struct or a model, and for a container of them."""
+    """Return True for a dataclass or a struct, and for a container of them."""
     origin = get_origin(kind) or kind
+    if is_model(origin):
+        return False  # A model may ask for output that it cannot read: aliases, masked secrets, excluded fields.
     parts = [part for argument in get_args(kind) for part in members_of(argument)]
     return is_event_class(origin) or (isinstance(origin, type) and any(map(_has_classes, parts)))
 

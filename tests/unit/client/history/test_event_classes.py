@@ -154,6 +154,19 @@ async def test_pydantic_models_are_events() -> None:
     for changing in (loose(value=Decimal(1)), loose(more=date(2027, 1, 4))):
         with pytest.raises(ValueError, match="would be read as str"):
             await EventStore(UNUSED, "t", union).append("k", [changing], expected=-1)
-        for kind in (union, loose):
-            with pytest.raises(ValueError, match="would be read as str"):
-                serde_of(kind).serialize(changing)
+        with pytest.raises(ValueError, match="would be read as str"):
+            serde_of(union).serialize(changing)
+
+
+def test_the_serde_of_one_model_writes_what_it_cannot_read_back() -> None:
+    pydantic = pytest.importorskip("pydantic")
+    order = pydantic.create_model(
+        "Order",
+        order_id=(int, pydantic.Field(serialization_alias="orderId")),
+        note=(str, pydantic.Field(exclude=True)),
+        card=(pydantic.SecretStr, ...),
+    )
+    value = order(order_id=1, note="internal", card="4111")
+    written = b'{"orderId":1,"card":"**********"}'
+    assert serde_of(order).serialize(value) == written
+    assert serde_of(list[order]).serialize([value]) == b"[%b]" % written  # type: ignore[valid-type]  # made at run time
