@@ -19,6 +19,7 @@ CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
 HELP_NAMES: Final = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 DECODINGS: Final = ("auto", "text", "hex", "integer", "float", "msgpack", "protobuf")
+"""``formats.display.decodings.Decoding``, which `--help` does not import."""
 EARLIEST_MS: Final = 10**11
 """A time in 1973. A lower number is a year, a date or epoch seconds."""
 

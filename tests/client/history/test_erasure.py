@@ -162,7 +162,7 @@ def test_old_versions_conflict_and_the_key_can_be_used_anew(
 
 
 def test_the_snapshot_is_erased_with_the_events(
-    admin: Admin, bootstrap: str, data: Path, topic: str, person: bytes
+    admin: Admin, bootstrap: str, data: Path, topic: str, person: bytes, tmp_path: Path
 ) -> None:
     def fold(state: list[str], event: bytes) -> list[str]:
         return [*state, event.decode()]
@@ -175,6 +175,10 @@ def test_the_snapshot_is_erased_with_the_events(
         with EventStore(bootstrap, topic) as without_fold:
             assert [erasure.topic for erasure in without_fold.erase(person)] == [topic, snapshots]
         assert store.load_state(person).state == []
+        assert {row["topic"] for row in Ottla(bootstrap, tmp_path).json("topic", "erasures", topic)} == {
+            topic,
+            snapshots,
+        }
         for name in (topic, snapshots):
             configure(admin, name, SHORT_DEADLINE)
         wait_erased(admin, topic, snapshots)

@@ -10,6 +10,7 @@ from ottla.cli.output.printing import say
 from ottla.cli.records.display import Readable
 from ottla.client import Admin, AuthorizationError, Erasure, ErasureStatus, UnsupportedError
 from ottla.formats.display.key_encodings import ScanNeeded
+from ottla.model.internal_topics import SNAPSHOTS_SUFFIX
 
 POLL_SECONDS: Final = 0.25
 POLL_SECONDS_MAX: Final = 5.0
@@ -50,9 +51,18 @@ async def erase(connection: Connection, topic: str, keys: Sequence[bytes]) -> li
         return [erasure for key in keys for erasure in await admin.erase_key(topic, key)]
 
 
-async def describe(connection: Connection, topic: str | None) -> list[ErasureStatus]:
+async def with_snapshots(connection: Connection, topic: str | None) -> list[str | None]:
+    """Return a topic, and that of its snapshots if it exists and the user may describe it."""
+    if topic is None:
+        return [None]
     async with connection.admin() as admin:
-        return await admin.describe_erasures(topic)
+        listed = await admin.list_topics()
+    return [topic, *(each.name for each in listed if each.name == topic + SNAPSHOTS_SUFFIX)]
+
+
+async def describe(connection: Connection, topics: Collection[str | None]) -> list[ErasureStatus]:
+    async with connection.admin() as admin:
+        return [status for topic in topics for status in await admin.describe_erasures(topic)]
 
 
 async def wait(connection: Connection, topics: Collection[str | None], *, for_tombstones: bool) -> None:
@@ -65,7 +75,8 @@ async def wait(connection: Connection, topics: Collection[str | None], *, for_to
             awaited = [status for status in statuses if for_tombstones or status.remaining != "tombstones"]
             if not awaited:
                 return
-            for text in sorted({f"waiting for broker {status.broker}: {status.reason}" for status in awaited} - said):
+            waits = {f"waiting for {status.topic} on broker {status.broker}: {status.reason}" for status in awaited}
+            for text in sorted(waits - said):
                 said.add(text)
                 say(text)
             await asyncio.sleep(pause)

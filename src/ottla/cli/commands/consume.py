@@ -36,7 +36,6 @@ Examples:
   ottla consume accounts -e --key ann          # the history of one key
   ottla consume accounts --key ann --latest    # only its latest record
 """
-"""``formats.display.decodings.Decoding``, which `--help` does not import."""
 _FILTER_REASON: Final = "no other member would get the records that it skips"
 NOT_FOR_SHARE_GROUPS: Final = {
     "group": "the command joins one group",

@@ -316,9 +316,10 @@ def erasures(name: str | None, *, wait: bool, connection: Connection, output: st
 
     from ottla.cli.calls import erasure
 
+    topics = run_client(erasure.with_snapshots(connection, name))
     if wait:
-        run_client(erasure.wait(connection, [name], for_tombstones=True))
-    statuses = [] if wait else run_client(erasure.describe(connection, name))
+        run_client(erasure.wait(connection, topics, for_tombstones=True))
+    statuses = [] if wait else run_client(erasure.describe(connection, topics))
     if statuses or output not in ("table", "wide"):
         show_all(output, convert(statuses, list[ErasureRow], from_attributes=True), ERASURES)
     else:

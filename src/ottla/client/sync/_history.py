@@ -136,7 +136,7 @@ class EventStore(Generic[EventT]):
     def erase(self, key: Any) -> list[Erasure]:
         """Erase all events of a key and its snapshot, permanently. Loads omit them at once. The key can be used anew.
 
-        No replica's files have the key after the topic's ``ottla.erasure.deadline.ms``. This needs Delete on the topic,
-        and raises as ``Admin.erase_key`` does.
+        No replica's files have the key after ``ottla.erasure.deadline.ms``, which the topic and that of its snapshots
+        each have. This needs Delete on both, and raises as ``Admin.erase_key`` does.
         """
         return self._portal.run(self._client.erase(key))
