@@ -7,9 +7,9 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.backup.layout import REPARTITION_SUFFIX, Point, TopicState
+from ottla.backup.layout import Point, TopicState
 from ottla.backup.offline import offline_partitions
-from ottla.model.delays import queue_of
+from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.model.internal_topics import INTERNAL_TOPICS
 
 PERIODS: Final = {"hourly": "%F %H", "daily": "%F", "weekly": "%G-%V", "monthly": "%Y-%m"}
@@ -65,7 +65,7 @@ def last_with_topic(points: Iterable[Point]) -> set[int]:
 
 def was_emptied(earlier: TopicState, later: TopicState) -> bool:
     """Return True if a topic has lost all its records, and that is not its routine. It may have new ones."""
-    if earlier.name in INTERNAL_TOPICS or earlier.name.endswith(REPARTITION_SUFFIX) or queue_of(earlier.name):
+    if earlier.name in INTERNAL_TOPICS or is_trimmed_by_its_reader(earlier.name):
         return False
     pairs = zip(earlier.partitions, later.partitions, strict=False)
     lost = [

@@ -25,8 +25,6 @@ from ottla.model.backup_status import MissedRecords
 
 JOURNAL: Final = "journal"
 CHUNKS: Final = "chunks"
-REPARTITION_SUFFIX: Final = "-repartition"
-"""An application deletes the records of such a topic when it has processed them."""
 APPLICATION_TOPIC: Final = re.compile(r"(.+)-(?:repartition|changelog|subscription-(?:registration|response)-topic)")
 """An internal topic of a streams application or a SQL query. The group begins with the application's id."""
 SLICE_LISTS: Final = "slices"

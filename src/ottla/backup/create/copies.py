@@ -10,9 +10,9 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.backup.create.batches import Batches
-from ottla.backup.create.missed import is_trimmed_by_its_reader
 from ottla.backup.create.source import Topics, leaderless
 from ottla.backup.layout import LogCopy
+from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.model import TopicPartition
 from ottla.operations.errors import Warn
 

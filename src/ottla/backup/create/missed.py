@@ -5,16 +5,10 @@ The count follows from the two points alone, so it does not depend on how often 
 
 from collections.abc import Collection, Iterator, Sequence
 
-from ottla.backup.layout import REPARTITION_SUFFIX, Point, TopicState
+from ottla.backup.layout import Point, TopicState
+from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.model import TopicPartition
 from ottla.model.backup_status import MissedRecords
-from ottla.model.delays import queue_of
-from ottla.model.internal_topics import SHARE_GROUP_STATE
-
-
-def is_trimmed_by_its_reader(topic: str) -> bool:
-    """Return True for a topic whose records are deleted because they are no longer needed."""
-    return topic == SHARE_GROUP_STATE or topic.endswith(REPARTITION_SUFFIX) or queue_of(topic) is not None
 
 
 def missed_records(previous: Point | None, topics: Sequence[TopicState], moment_ms: int) -> MissedRecords | None:

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from msgspec import Struct
 
 from ottla.backup.create.copier import Copier, Goal
-from ottla.backup.create.missed import is_trimmed_by_its_reader, last_copied, missed_records
+from ottla.backup.create.missed import last_copied, missed_records
 from ottla.backup.create.offline import OfflinePartitions
 from ottla.backup.create.settings import (
     TopicSettings,
@@ -38,6 +38,7 @@ from ottla.backup.create.visibility import describe_hidden, hidden_topics, hidde
 from ottla.backup.layout import Acl, Entry, GroupOffset, PartitionState, Point, Sample, TopicState
 from ottla.backup.offline import offline_omissions
 from ottla.backup.topic_selection import is_selected, selection_omissions
+from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.client import Admin
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS, SHARE_GROUP_STATE, TRANSACTION_STATE

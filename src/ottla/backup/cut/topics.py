@@ -16,9 +16,9 @@ from ottla.backup.cut.jobs import Jobs
 from ottla.backup.cut.survey import Survey
 from ottla.backup.cut.target import Target, partitions_of, with_topics
 from ottla.backup.deviations import Cause
-from ottla.backup.layout import REPARTITION_SUFFIX, PartitionState, Point, TopicOffsets, TopicState
+from ottla.backup.layout import PartitionState, Point, TopicOffsets, TopicState
+from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.model import TopicPartition
-from ottla.model.delays import queue_of
 from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS
 from ottla.services.state_topics import is_state_topic
 
@@ -175,7 +175,7 @@ class _Chooser:
         is_current = later is not None and later.topic_id == topic.topic_id
         if later is not None and is_current and later.configs != topic.configs:
             self.deviations[Cause.SETTINGS].add(name)
-        is_trimmed = name.endswith(REPARTITION_SUFFIX) or queue_of(name) is not None
+        is_trimmed = is_trimmed_by_its_reader(name)
         for index, state in enumerate(topic.partitions):
             partition = TopicPartition(name, index)
             before = self._interval.before.offsets(topic.topic_id, partition)
