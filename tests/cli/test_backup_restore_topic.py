@@ -341,6 +341,24 @@ def test_an_emptied_topic_keeps_old_records_and_its_consumers_do_not_repeat_them
     delete(admin, topic)
 
 
+def test_delayed_jobs_that_do_not_return_with_their_queue_are_named(
+    ottla: Ottla, admin: sync.Admin, vault: str, tmp_path: Path
+) -> None:
+    topic = names.unique("jobs")
+    admin.create_topic(topic, partitions=1)
+    with sync.Producer(ottla.bootstrap) as producer:
+        producer.send(topic, b"now")
+        producer.send(topic, b"tomorrow", delay_ms=DAY_MS)
+    ottla("backup", "create", vault)
+    delete(admin, topic, f"_ottla_delayed_{topic}")
+    done = ottla("backup", "restore-topic", vault, topic, "--yes")
+    assert f"the delayed jobs and waiting retries of {topic} are not restored" in done.stdout.decode()
+    data = tmp_path / "restored"
+    ottla("backup", "restore", vault, "--topic", topic, "--data", str(data))
+    assert any(b"tomorrow" in segment.read_bytes() for segment in data.glob(f"**/_ottla_delayed_{topic}-*/*.log"))
+    delete(admin, topic)
+
+
 def test_a_query_is_recomputed_as_advised_after_a_restore_from_an_encrypted_bucket(
     ottla: Ottla, admin: sync.Admin, tmp_path: Path
 ) -> None:

@@ -24,6 +24,7 @@ from ottla.backup.topic_restore.moments import TopicHistories
 from ottla.backup.topic_restore.schemas import Registry, TopicSchemas, stored_registry
 from ottla.backup.topic_restore.source import Source, cut_source
 from ottla.backup.topic_restore.topic import OnProgress, TopicRestore
+from ottla.model.delays import belongs_to
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.operations.findings import shown_names
 from ottla.operations.rows import SeekRow
@@ -107,6 +108,11 @@ async def prepare_restore(
         topic = TopicRestore(source, source.topics[name], destination, TopicSchemas(stored, name, destination.name))
         await topic.choose_settings(request.configs)
         topics.append(topic)
+        if any(belongs_to(other, name) for other in source.topics.keys() - request.names.keys()):
+            notices.append(
+                f"the delayed jobs and waiting retries of {name} are not restored; "
+                f"`ottla backup restore --topic {name}` writes a data directory that has them"
+            )
         if request.at_ms is None:
             notices += histories.predecessor_notices(name, topic.topic.topic_id)
             if lost := lost_offsets(journal.points, moment_ms, topic.topic):
