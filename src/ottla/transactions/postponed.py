@@ -34,8 +34,12 @@ class PostponedBatches:
     def __len__(self) -> int:
         return len(self._batches)
 
-    def record(self, partition: TopicPartition, header: BatchHeader) -> None:
+    def record(self, partition: TopicPartition, header: BatchHeader, producers: ProducerStateTable) -> None:
         """Record that a batch was refused with a retriable error."""
+        producers.record_postponement(header)
+        self._await(partition, header)
+
+    def _await(self, partition: TopicPartition, header: BatchHeader) -> None:
         key = (partition, header.producer_id, header.producer_epoch)
         earlier = self._batches.get(key)
         if header.producer_id >= 0 and (earlier is None or header.base_sequence <= earlier.sequence):
@@ -46,7 +50,7 @@ class PostponedBatches:
     def record_rejected(self, partition: TopicPartition, header: BatchHeader) -> None:
         """Record that the batch of a producer without state was refused permanently. Later ones are then out of order,
         as those of a known producer: kafka-python fails them together with it, so they must not be appended."""
-        self.record(partition, header)
+        self._await(partition, header)
         self._batches[partition, header.producer_id, header.producer_epoch].later_batches = IN_FLIGHT_MAX
 
     def forget(self, partition: TopicPartition, header: BatchHeader) -> None:

@@ -304,6 +304,12 @@ class ProducerStateTable:
             if len(self._refusals) > REFUSALS_MAX:
                 del self._refusals[next(iter(self._refusals))]
 
+    def record_postponement(self, header: BatchHeader) -> None:
+        """Record that a batch will be retried. If it reuses refused sequence numbers, no batch may skip them."""
+        refusal = self._refusals.get(header.producer_id)
+        if refusal is not None and refusal.is_aborted and header.base_sequence <= refusal.last_sequence:
+            del self._refusals[header.producer_id]
+
     def check_marker(
         self,
         header: BatchHeader,

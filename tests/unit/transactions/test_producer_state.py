@@ -8,9 +8,11 @@ import pytest
 from hypothesis import given, settings
 from hypothesis import strategies as st
 
+from ottla.model import TopicPartition
 from ottla.records.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, BatchHeader
 from ottla.records.control import EndTransaction
 from ottla.transactions import producer_state
+from ottla.transactions.postponed import PostponedBatches
 from ottla.transactions.producer_state import (
     CompletedTransaction,
     CorruptSnapshot,
@@ -102,6 +104,24 @@ def test_only_after_the_abort_a_batch_may_continue_behind_a_refused_one(written:
     offset = log.append(behind)
     assert log.append(behind) == Duplicate(written + 2, written + 2, 1000)
     assert offset == written + 2
+
+
+@pytest.mark.parametrize("first", [1, 2], ids=["reuses the refused sequence", "continues behind it"])
+def test_no_batch_overtakes_one_that_is_postponed_after_the_abort(first: int) -> None:
+    log = Partition()
+    place = TopicPartition("t", 0)
+    postponed = PostponedBatches()
+    log.append(header(0, flags=TRANSACTIONAL_FLAG))
+    log.table.record_refusal(header(1, flags=TRANSACTIONAL_FLAG))
+    log.end(committed=False)
+    batches = [header(sequence, flags=TRANSACTIONAL_FLAG) for sequence in (first, first + 1)]
+    postponed.record(place, batches[0], log.table)
+    with pytest.raises(KafkaError, match="must first retry"):
+        postponed.check(place, batches[1], log.table)
+    assert log.refused(batches[1]) is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+    for offset, batch in enumerate(batches, start=2):
+        postponed.check(place, batch, log.table)
+        assert log.append(batch) == offset
 
 
 def test_the_last_five_batches_are_answered_again() -> None:

@@ -50,7 +50,7 @@ class Admission:
         if cause is not None and log.producers.duplicate_of(header) is None:
             if self._postponed is None:
                 self._postponed = PostponedBatches(POSTPONED_PRODUCERS_MAX)
-            self._postponed.record(log.topic_partition, header)
+            self._postponed.record(log.topic_partition, header, log.producers)
             raise storage_error(f"{cause}. {REMEDY}")
         if self._postponed is not None:
             self._postponed.check(log.topic_partition, header, log.producers)

@@ -57,7 +57,7 @@ class ConditionalAppends:
             return self._admit(log, validated, rules, now_ms, reads)
         except KafkaError as error:
             if error.code is TRY_AGAIN:
-                self._postponed.record(log.topic_partition, header)
+                self._postponed.record(log.topic_partition, header, log.producers)
                 raise
             log.producers.record_refusal(header)
             if _is_unknown_producer(log, header):

@@ -214,11 +214,12 @@ class SchemaValidation:
     def _record_refusal(self, batch: _Batch, error: KafkaError) -> None:
         place = batch.partition.topic_partition
         self.refusals.record(place.topic, batch.context, error)
+        producers = batch.partition.producers_for(batch.header)
         if not isinstance(error, Undecided):
             self._postponed.forget(place, batch.header)
-            batch.partition.producers_for(batch.header).record_refusal(batch.header)
+            producers.record_refusal(batch.header)
             return
-        self._postponed.record(place, batch.header)
+        self._postponed.record(place, batch.header, producers)
         self._first_arrivals[place, batch.header] = batch.check.arrived
         if len(self._first_arrivals) > RETRIES_MAX:
             self._first_arrivals.popitem(last=False)
