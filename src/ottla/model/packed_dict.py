@@ -14,6 +14,7 @@ import zlib
 from bisect import bisect_right
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
+from itertools import islice
 from operator import attrgetter
 from typing import Any, Final, Generic, TypeAlias, TypeVar
 
@@ -39,6 +40,8 @@ class _Page(Struct, frozen=True, gc=False):
     first_key: Any
     last_key: Any
     size: int
+    earliest_ms: int
+    """The lowest ``time_of`` of the rows."""
     fingerprints: bytes
     """Three bytes for each key, so that the search for an absent key rarely decompresses the page."""
     data: bytes
@@ -49,11 +52,19 @@ class PackedDict(Generic[KeyT, ValueT]):
 
     ``get`` and ``[]`` return a value that may be changed. ``peek``, ``items`` and ``values`` leave a packed value
     packed, and return a copy of it. A reference to a value must not be kept across ``pack``.
+
+    ``time_of`` returns the time of a row, by which ``values_until`` skips pages.
     """
 
-    __slots__ = ("_from_row", "_outdated", "_pages", "_to_row", "objects")
+    __slots__ = ("_from_row", "_outdated", "_pages", "_time_of", "_to_row", "objects")
 
-    def __init__(self, to_row: Callable[[ValueT], Row], from_row: Callable[[KeyT, Row], ValueT]) -> None:
+    def __init__(
+        self,
+        to_row: Callable[[ValueT], Row],
+        from_row: Callable[[KeyT, Row], ValueT],
+        time_of: Callable[[Row], int] | None = None,
+    ) -> None:
+        self._time_of = time_of
         self._to_row = to_row
         self._from_row: Callable[[KeyT, Row], ValueT] = from_row
         self.objects: dict[KeyT, ValueT] = {}
@@ -109,33 +120,47 @@ class PackedDict(Generic[KeyT, ValueT]):
 
     def items(self, *, mentioning: str = "") -> Iterator[tuple[KeyT, ValueT]]:
         """Yield keys and values. Packed values may be left out unless the string ``mentioning`` is in their rows."""
-        wanted = mentioning.encode(errors="surrogatepass")
-        for page in self._pages:
-            for key, row in _rows_of(page).items():
-                if wanted in row and key not in self._outdated:
-                    yield key, self._from_row(key, _decode(row))
-        yield from self.objects.items()
+        return self._items(self._pages, mentioning.encode(errors="surrogatepass"))
 
     def values(self) -> Iterator[ValueT]:
         return (value for _, value in self.items())
 
-    def pack(self, is_idle: Callable[[KeyT, ValueT], bool]) -> None:
-        """Compress the values for which ``is_idle`` returns True. Only the pages that change are written again."""
-        idle: dict[KeyT, bytes] = {
-            key: _encode(self._to_row(value)) for key, value in self.objects.items() if is_idle(key, value)
-        }
+    def values_until(self, time_ms: int) -> Iterator[ValueT]:
+        """Yield values. Packed values may be left out if their ``time_of`` is after ``time_ms``."""
+        pages = [page for page in self._pages if page.earliest_ms <= time_ms]
+        return (value for _, value in self._items(pages))
+
+    def pack(self, is_idle: Callable[[KeyT, ValueT], bool], count_max: int | None = None) -> bool:
+        """Compress the values for which ``is_idle`` returns True. Only the pages that change are written again.
+
+        Return False if it has stopped at ``count_max`` values. Call it again then.
+        """
+        found = (item for item in self.objects.items() if is_idle(*item))
+        idle: dict[KeyT, bytes] = {key: _encode(self._to_row(value)) for key, value in islice(found, count_max)}
         changes: dict[int, dict[KeyT, bytes | None]] = {}
         for key in self._outdated.keys() | idle.keys():
             changes.setdefault(self._page_index(key), {})[key] = idle.get(key)
         for index in sorted(changes, reverse=True):
             rows = {**(_rows_of(self._pages[index]) if self._pages else {}), **changes[index]}
-            self._pages[index : index + 1] = _pages_of({key: row for key, row in rows.items() if row is not None})
+            remaining = {key: row for key, row in rows.items() if row is not None}
+            self._pages[index : index + 1] = _pages_of(remaining, self._time_of)
         self._outdated.clear()
-        if idle:
-            # A dictionary does not shrink when keys are deleted.
-            kept = {key: value for key, value in self.objects.items() if key not in idle}
-            self.objects.clear()
-            self.objects.update(kept)
+        for key in idle:
+            del self.objects[key]
+        if len(idle) == count_max:
+            return False
+        # A dictionary does not shrink when keys are deleted.
+        kept = list(self.objects.items())
+        self.objects.clear()
+        self.objects.update(kept)
+        return True
+
+    def _items(self, pages: list[_Page], wanted: bytes = b"") -> Iterator[tuple[KeyT, ValueT]]:
+        for page in pages:
+            for key, row in _rows_of(page).items():
+                if wanted in row and key not in self._outdated:
+                    yield key, self._from_row(key, _decode(row))
+        yield from self.objects.items()
 
     def _row(self, key: KeyT) -> bytes | None:
         if not self._pages or key in self._outdated:
@@ -156,7 +181,7 @@ def _rows_of(page: _Page) -> Mapping[Any, bytes]:
     return rows
 
 
-def _pages_of(rows: dict[KeyT, bytes]) -> list[_Page]:
+def _pages_of(rows: dict[KeyT, bytes], time_of: Callable[[Row], int] | None) -> list[_Page]:
     """Return the fewest pages that hold the rows, all of about the same size."""
     keys = sorted(rows)
     count = -(-len(keys) // PAGE_ROWS_MAX)
@@ -164,7 +189,8 @@ def _pages_of(rows: dict[KeyT, bytes]) -> list[_Page]:
     for number in range(count):
         part = keys[len(keys) * number // count : len(keys) * (number + 1) // count]
         data = zlib.compress(_encode({key: rows[key] for key in part}), wbits=_RAW_DEFLATE)
-        pages.append(_Page(part[0], part[-1], len(part), b"".join(map(_fingerprint, part)), data))
+        earliest_ms = 0 if time_of is None else min(time_of(_decode(rows[key])) for key in part)
+        pages.append(_Page(part[0], part[-1], len(part), earliest_ms, b"".join(map(_fingerprint, part)), data))
     return pages
 
 

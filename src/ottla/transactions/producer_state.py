@@ -61,6 +61,8 @@ RETURN_MS: Final = 10 * 60 * 1000
 """How long a producer is kept after a load if only the timestamps of its records indicate that it has expired."""
 IDLE_MS: Final = 60_000
 """A producer that has not appended for this long is kept compressed."""
+PACKED_AT_ONCE_MAX: Final = 1000
+"""So many producers take about 10 ms. After a restart, all producers of a partition are idle together."""
 NO_COORDINATOR_EPOCH: Final = -1
 EPOCH_MAX: Final = 2**15 - 1
 _CLIENT: Final = Origin.CLIENT
@@ -173,6 +175,13 @@ class ProducerState:
         ]
         return state
 
+    @staticmethod
+    def idle_since_ms(row: Row) -> int:
+        """Return the later of a row's ``last_timestamp`` and ``active_ms``."""
+        times: tuple[int, int, int] = row[3]
+        base, active_after_ms, _ = times
+        return base + max(0, active_after_ms)
+
     @property
     def last_sequence(self) -> int:
         return self.batches[-1].last_sequence if self.batches else NO_SEQUENCE
@@ -207,7 +216,9 @@ class ProducerStateTable:
         self.expiration_ms = expiration_ms
         self.recall: Callable[[int, int], Sequence[BatchHeader]] = _nothing_recalled
         """Reads from the log the data batches of a producer id that are close below an offset, in order."""
-        self._producers: PackedDict[int, ProducerState] = PackedDict(ProducerState.to_row, ProducerState.from_row)
+        self._producers: PackedDict[int, ProducerState] = PackedDict(
+            ProducerState.to_row, ProducerState.from_row, ProducerState.idle_since_ms
+        )
         self._ongoing: dict[int, int] = {}
         """Producer id by the first offset of each open transaction, in ascending order."""
         self._completed: dict[int, int] = {}
@@ -437,7 +448,7 @@ class ProducerStateTable:
         """
         expired = [
             state.producer_id
-            for state in self._producers.values()
+            for state in self._producers.values_until(now_ms - self.expiration_ms)
             if state.transaction_first_offset is None
             and now_ms >= state.known_until_ms
             and now_ms - max(state.last_timestamp, state.active_ms) >= self.expiration_ms
@@ -446,10 +457,11 @@ class ProducerStateTable:
             del self._producers[producer_id]
         return expired
 
-    def pack_idle(self, now_ms: int) -> None:
-        """Compress the idle producers. Their duplicates are still detected."""
-        self._producers.pack(
-            lambda _, state: state.transaction_first_offset is None and now_ms - state.active_ms >= IDLE_MS
+    def pack_idle(self, now_ms: int) -> bool:
+        """Compress idle producers, whose duplicates are still detected. Return False if another call is needed."""
+        return self._producers.pack(
+            lambda _, state: state.transaction_first_offset is None and now_ms - state.active_ms >= IDLE_MS,
+            PACKED_AT_ONCE_MAX,
         )
 
     def snapshot(self) -> list[ProducerSnapshotEntry]:

@@ -9,6 +9,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from ottla.model import TopicPartition
+from ottla.model.packed_dict import PAGE_ROWS_MAX, Row
 from ottla.records.batch import CONTROL_FLAG, TRANSACTIONAL_FLAG, BatchHeader
 from ottla.records.control import EndTransaction
 from ottla.transactions import producer_state
@@ -19,6 +20,7 @@ from ottla.transactions.producer_state import (
     Duplicate,
     Origin,
     ProducerSnapshotEntry,
+    ProducerState,
     ProducerStateTable,
     decode_snapshot,
     encode_snapshot,
@@ -249,6 +251,27 @@ def test_idle_producers_expire_unless_a_transaction_is_open() -> None:
     assert log.table.expire(10**9) == []
     assert len(log.table) == 1
     assert log.append(header(77, pid=1)) == 3
+
+
+def test_expiry_reads_only_the_packed_producers_near_the_expired_ones(monkeypatch: pytest.MonkeyPatch) -> None:
+    read: set[int] = set()
+    from_row = ProducerState.from_row
+
+    def noting(producer_id: int, row: Row) -> ProducerState:
+        read.add(producer_id)
+        return from_row(producer_id, row)
+
+    monkeypatch.setattr(ProducerState, "from_row", noting)
+    log = Partition(expiration_ms=10**6)
+    for pid in range(1000):
+        log.append(header(0, pid=pid, timestamp=5), now_ms=1000 + pid)
+        if pid % 100 == 99:
+            log.table.pack_idle(10**5)
+    assert (log.table.expire(10**6 + 999), read) == ([], set())
+    assert log.table.expire(10**6 + 1001) == [0, 1]
+    assert len(read) <= PAGE_ROWS_MAX
+    log.table.expiration_ms -= 500
+    assert log.table.expire(10**6 + 1001) == list(range(2, 502))
 
 
 def test_late_transactions_are_noticed() -> None:

@@ -153,11 +153,13 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             local = partition.log
             # Only a busy partition needs the positions of many batches. A quiet one would gather 80 kB over days.
             local.active_segment.shorten_tail(TAIL_BATCHES_KEPT)
-            local.producers.pack_idle(self.clock.now_ms())
             for sealed, following in pairwise(local.segments):
                 # Until its flush a file stays open: a new descriptor might not report an earlier write error.
                 if following.base_offset <= local.recovery_point:
                     sealed.release_files()
+            now_ms = self.clock.now_ms()
+            while not local.producers.pack_idle(now_ms):  # noqa: ASYNC110 - each call does a part of the work
+                await asyncio.sleep(0)
 
     async def check_followers(self) -> None:
         if self.jumps.happened_within(self.lag_time_ms_max):

@@ -10,6 +10,7 @@ from ottla.records.validate import Origin
 from ottla.replication.durability import FlushPolicy
 from ottla.runtime.clock import ClockJumps
 from ottla.storage.segments.file_region import FileRegion
+from ottla.transactions.producer_state import ProducerSnapshotEntry
 
 
 def housekeeping(bench, flushed):
@@ -61,6 +62,26 @@ def test_a_quiet_partition_forgets_the_positions_of_old_batches_and_still_finds_
             assert len(segment._tail_positions) == TAIL_BATCHES_KEPT
             stored = [position for position, _ in segment.headers()]
             assert [segment.locate(offset).position for offset in range(partition.log.log_end_offset)] == stored
+
+    asyncio.run(main())
+
+
+def test_other_tasks_run_while_many_idle_producers_are_packed(make_bench, one_led):
+    async def main():
+        bench = make_bench(FlushPolicy.NEVER)
+        bench.publish(orders=[one_led()])
+        table = bench.partitions.get("orders", 0).log.producers
+        now_ms = bench.clock.now_ms()
+        table.load((ProducerSnapshotEntry(number, 0, 0, number, 0, now_ms, -1, -1) for number in range(2500)), now_ms)
+        before = table.snapshot()
+        release = asyncio.create_task(housekeeping(bench, []).release_idle())
+        unpacked = []
+        while not release.done():
+            unpacked.append(len(table._producers.objects))
+            await asyncio.sleep(0)
+        assert unpacked == [2500, 1500, 500]
+        assert not table._producers.objects
+        assert table.snapshot() == before
 
     asyncio.run(main())
 
