@@ -88,7 +88,10 @@ def _is_in_place(disk: Disk, segment: Segment, anchor: Anchor, end: int) -> bool
 
 
 def open_segment(disk: Disk, segment: Segment) -> FileHandle:
-    """Return the segment's file. Unlike ``Segment.handle`` this leaves no descriptor open for each old segment."""
+    """Return the segment's file. A closed one is opened only for the caller.
+
+    ``Segment.handle`` would keep it open for up to a minute, and a scan of many segments could use up the descriptors.
+    """
     if segment.open_handle is not None:
         return segment.open_handle
     path = segment.log_path
