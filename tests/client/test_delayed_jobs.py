@@ -7,7 +7,7 @@ import random
 import signal
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
@@ -22,7 +22,9 @@ from ottla.client import (
     Admin,
     ConfigError,
     ConfigResource,
+    KafkaError,
     Producer,
+    RejectRecord,
     ShareConsumer,
     ShareRecord,
     TopicPartition,
@@ -30,8 +32,10 @@ from ottla.client import (
     sync,
 )
 from ottla.client._delays.retries import send_retry
+from ottla.client._internal import share_group_snapshot
 from ottla.model import delays
 from ottla.operations.groups import describe_group
+from ottla.wire.share_losses import ShareLosses
 
 Run = Callable[[Awaitable[Any]], Any]
 HOUR_MS = 3_600_000
@@ -197,6 +201,49 @@ def test_a_retry_reaches_only_its_group_as_the_original_job(bootstrap: str, run:
             assert (job.offset, job.timestamp, job.key, job.value, job.headers) == (7, 1234, b"key", 5, (("a", b"b"),))
             assert job.retry is not None
             assert (job.retry.attempts, job.retry.tries) == (2, 3)
+
+    run(main())
+
+
+def test_a_retry_that_was_given_up_outlasts_the_finished_ones(
+    bootstrap: str, run: Run, cluster_kind: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The health check prints a command that reads it."""
+    if cluster_kind != "ottla":
+        pytest.skip("Apache Kafka does not name the records that were given up")
+    monkeypatch.setattr("ottla.client._share.delayed_jobs.DELETE_SECONDS", 0.05)
+    queue = WorkQueue(bootstrap)
+    partition = TopicPartition(delays.retry_topic(queue.group, queue.topic), 0)
+
+    async def handle(job: ShareRecord) -> None:
+        if job.offset == 1:
+            raise RejectRecord
+
+    async def start_after(admin: Admin, offset: int) -> int:
+        (topic,) = await admin.describe_topics([partition.topic])
+        while (start := (await admin.offsets(topic))[0][0]) <= offset:
+            await asyncio.sleep(0.02)
+        return start
+
+    async def main() -> None:
+        async with Producer(bootstrap) as producer, Admin(bootstrap) as admin, queue.consumer() as consumer:
+            for offset in range(3):
+                job = ShareRecord(queue.topic, 0, offset, 1, None, b"5")
+                await (await send_retry(producer, queue.group, job, delay_ms=0))
+            running = asyncio.create_task(consumer.run(handle))
+            losses: Mapping[TopicPartition, ShareLosses] = {}
+            while partition not in losses:
+                await asyncio.sleep(0.05)
+                with suppress(KafkaError):
+                    losses = (await share_group_snapshot(admin, queue.group, 1)).losses
+            (named,) = losses[partition].offsets
+            await start_after(admin, named - 1)
+            await asyncio.sleep(0.3)  # Several rounds of deletion.
+            assert await start_after(admin, named - 1) == named
+            monkeypatch.setattr("ottla.client._share.delayed_jobs.GIVEN_UP_KEPT_MS", 0)
+            await start_after(admin, named + 1)
+            consumer.stop()
+            await running
 
     run(main())
 

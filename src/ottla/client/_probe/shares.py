@@ -7,6 +7,7 @@ from msgspec.structs import replace
 from ottla.client._admin.groups import ask_coordinator
 from ottla.client._admin.in_flight import all_leader_tags, leader_tags
 from ottla.client._cluster.cluster import Cluster
+from ottla.client._errors import raise_for
 from ottla.client._probe.groups import GROUPS_PER_REQUEST, GroupSnapshot
 from ottla.model import TopicPartition
 from ottla.net.peer import Peer
@@ -16,21 +17,30 @@ from ottla.wire.in_flight import Tags, decode_dead_letter_error, decode_in_fligh
 from ottla.wire.messages.describe_share_group_offsets_request import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,
+    DescribeShareGroupOffsetsRequestTopic,
 )
-from ottla.wire.messages.describe_share_group_offsets_response import DescribeShareGroupOffsetsResponseGroup
-from ottla.wire.share_losses import ASK_LOSSES, NO_LOSSES, decode_losses
+from ottla.wire.messages.describe_share_group_offsets_response import (
+    DescribeShareGroupOffsetsResponse,
+    DescribeShareGroupOffsetsResponseGroup,
+)
+from ottla.wire.share_losses import ASK_LOSSES, NO_LOSSES, ShareLosses, decode_losses
 
 
 async def read_share_group(cluster: Cluster, name: str, members: int) -> GroupSnapshot:
     """Return the progress of one share group. Raises ``KafkaError``."""
-    answer = await ask_coordinator(
-        cluster, name, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, _request([name]), lambda answer: answer.groups[0].error_code
-    )
-    if isinstance(answer, KafkaError):
-        raise answer
-    group = _with_progress(GroupSnapshot(type="share", members=members, offsets={}), answer.groups[0])
+    group = _with_progress(GroupSnapshot(type="share", members=members, offsets={}), await _describe(cluster, name))
     _add_reports(group, await all_leader_tags(cluster, name, group.backlog))
     return group
+
+
+async def read_losses(cluster: Cluster, name: str, partition: TopicPartition) -> ShareLosses:
+    """Return what a share group has lost in one partition; nothing on Apache Kafka. Raises ``KafkaError``."""
+    topic = DescribeShareGroupOffsetsRequestTopic(topic_name=partition.topic, partitions=[partition.partition])
+    described = await _describe(cluster, name, [topic])
+    raise_for(described.error_code, described.error_message, f"share group {name!r}")
+    result = described.topics[0].partitions[0]
+    raise_for(result.error_code, result.error_message, f"share group {name!r} in {partition}")
+    return decode_losses(result.unknown_tagged_fields)
 
 
 async def read_backlogs(groups: dict[str, GroupSnapshot], coordinator: Peer, names: Sequence[str]) -> None:
@@ -51,10 +61,24 @@ async def read_in_flight(groups: Mapping[str, GroupSnapshot], leader: Peer, led:
             _add_reports(groups[name], reported)
 
 
-def _request(names: Sequence[str]) -> DescribeShareGroupOffsetsRequest:
+async def _describe(
+    cluster: Cluster, name: str, topics: list[DescribeShareGroupOffsetsRequestTopic] | None = None
+) -> DescribeShareGroupOffsetsResponseGroup:
+    request = _request([name], topics)
+    answer: DescribeShareGroupOffsetsResponse | KafkaError = await ask_coordinator(
+        cluster, name, ApiKey.DESCRIBE_SHARE_GROUP_OFFSETS, request, lambda answer: answer.groups[0].error_code
+    )
+    if isinstance(answer, KafkaError):
+        raise answer
+    return answer.groups[0]
+
+
+def _request(
+    names: Sequence[str], topics: list[DescribeShareGroupOffsetsRequestTopic] | None = None
+) -> DescribeShareGroupOffsetsRequest:
     return DescribeShareGroupOffsetsRequest(
         groups=[
-            DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=None, unknown_tagged_fields=ASK_LOSSES)
+            DescribeShareGroupOffsetsRequestGroup(group_id=name, topics=topics, unknown_tagged_fields=ASK_LOSSES)
             for name in names
         ]
     )

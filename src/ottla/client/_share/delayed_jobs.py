@@ -8,6 +8,7 @@ Invariant: no retry reaches the retry topic before the group has a stored start 
 """
 
 import asyncio
+import time
 from contextlib import suppress
 from functools import partial
 from types import TracebackType
@@ -16,14 +17,16 @@ from typing import Final, Self
 from msgspec.structs import replace
 
 from ottla.client._admin.delay_topics import ensure_delay_topic, ensure_retry_topic, require_mover_rights
+from ottla.client._admin.routing import only
 from ottla.client._admin.share_groups import ShareGroupOffset, share_group_offsets
-from ottla.client._admin.topics import delete_records
+from ottla.client._admin.topics import delete_records, list_offsets
 from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import is_retriable
 from ottla.client._delays.mover import DELETE_SECONDS, Mover, moving_producer
 from ottla.client._delays.retries import send_retry
 from ottla.client._delays.watch import DENIED_SECONDS, Work, deliver_delayed, watch_delay_topics
 from ottla.client._errors import ConfigError
+from ottla.client._probe.shares import read_losses
 from ottla.client._producer.producer import Producer
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.membership import ShareMembership
@@ -35,6 +38,8 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
 
 FIRST_MOVE_SECONDS: Final = 5.0
+GIVEN_UP_KEPT_MS: Final = 7 * 86_400_000
+"""Kafka's default retention. The finished retries behind one that was given up are kept with it, hence a limit."""
 _EMPTY: Final = ((RETRY_HEADER, None),)
 """The headers of a record that is no job. Accepting it makes Apache Kafka store the group's start offset."""
 
@@ -178,15 +183,25 @@ class DelayedJobs:
         while True:
             await asyncio.sleep(DELETE_SECONDS)
             try:
-                if finished > deleted:
-                    result = (await delete_records(self._cluster, {partition: finished}))[partition]
-                    deleted = deleted if isinstance(result, KafkaError) else finished
+                if finished > deleted and (end := await self._first_kept(partition, deleted, finished)) > deleted:
+                    result = (await delete_records(self._cluster, {partition: end}))[partition]
+                    deleted = deleted if isinstance(result, KafkaError) else end
                 start = await self._start_offset(partition)
             except (ConnectionError, KafkaError):
                 continue
             if start is None:
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the group has no offset in {partition}")
             finished = start
+
+    async def _first_kept(self, partition: TopicPartition, start: int, end: int) -> int:
+        """Return the first recent offset in a range that the health check names as given up, or else ``end``."""
+        losses = await read_losses(self._cluster, self._group_id, partition)
+        named = [offset for offset in losses.offsets if start <= offset < end]
+        if not named:
+            return end
+        since_ms = round(time.time() * 1000) - GIVEN_UP_KEPT_MS
+        recent = only(await list_offsets(self._cluster, {partition: since_ms}, read_committed=False), partition).offset
+        return min((offset for offset in named if 0 <= recent <= offset), default=end)
 
     async def _start_offset(self, partition: TopicPartition) -> int | None:
         """Return the group's stored start offset; None if it has none. Raises ``KafkaError``."""
