@@ -15,6 +15,7 @@ from typing import Any
 import pytest
 
 from harness import clusters, seeds
+from harness.names import unique
 from harness.processes import end, spawn, wait_until
 from harness.work_queues import WorkQueue, until
 from ottla.client import (
@@ -244,6 +245,28 @@ def test_a_retry_that_was_given_up_outlasts_the_finished_ones(
             await start_after(admin, named + 1)
             consumer.stop()
             await running
+
+    run(main())
+
+
+def test_jobs_need_as_many_replicas_in_sync_as_in_their_queue(bootstrap: str, run: Run) -> None:
+    """With one broker, the effective minimum is still 1."""
+    own, inherited = unique("jobs"), unique("jobs")
+
+    async def main() -> None:
+        async with Admin(bootstrap) as admin, Producer(bootstrap) as producer:
+            await admin.create_topic(own, config={"min.insync.replicas": "3"})
+            await admin.create_topic(inherited)
+            for queue, expected in ((own, ["3"]), (inherited, [])):
+                await producer.send(queue, delay_ms=HOUR_MS)
+                await (await send_retry(producer, "g", ShareRecord(queue, 0, 0, 1, None, b"5"), delay_ms=HOUR_MS))
+                async with ShareConsumer(bootstrap, group=unique("workers"), topics=[queue]) as consumer:
+                    consumer.stop()
+                    await consumer.run(lambda _: asyncio.sleep(0), dead_letter_topic=f"dlq.{queue}")
+                retries = delays.retry_topic("g", queue)
+                for name in (delays.delay_topic(queue), retries, delays.delay_topic(retries), f"dlq.{queue}"):
+                    settings = [entry for entry in await admin.describe_config(name) if entry.source_name == "topic"]
+                    assert [entry.value for entry in settings if entry.name == "min.insync.replicas"] == expected, name
 
     run(main())
 

@@ -1,15 +1,17 @@
 """Creates delay topics and retry topics, and checks what the client's user may do with them."""
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 
-from ottla.client._admin.configs import ConfigResource, describe_configs
+from msgspec.structs import replace
+
+from ottla.client._admin.configs import ConfigResource, ConfigValue, describe_configs
 from ottla.client._admin.groups import group_operations
 from ottla.client._admin.topics import NewTopic, create_topics
 from ottla.client._cluster.cluster import Cluster, TopicMetadata, topic_error
 from ottla.client._cluster.retry import Retries
-from ottla.client._errors import AuthorizationError, ConfigError, error_of
-from ottla.model.delays import DELAY_PARTITIONS, RECORD_BYTES_MAX, delay_topic
+from ottla.client._errors import AuthorizationError, ConfigError, UnknownTopicError, error_of
+from ottla.model.delays import DELAY_PARTITIONS, RECORD_BYTES_MAX, delay_topic, is_retry_topic, queue_of
 from ottla.security.acls.model import Operation
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -24,13 +26,16 @@ _CONFIG: Final = _KEEPS_RECORDS | {
     "segment.bytes": str(RECORD_BYTES_MAX),
     "message.timestamp.type": "LogAppendTime",
 }
+_MIN_ISR: Final = "min.insync.replicas"
 _OWN_TOPIC: Final = (Operation.READ, Operation.WRITE, Operation.DELETE)
 
 
 async def ensure_delay_topic(cluster: Cluster, target: TopicMetadata) -> None:
     """Create the delay topic of ``target`` unless it exists. Raises ``KafkaError`` and ``ConfigError``."""
     name = delay_topic(target.name)
-    topic = await _ensure(cluster, NewTopic(name, DELAY_PARTITIONS, _replication_factor(target), _CONFIG))
+    # The permissions on a retry topic need not include DescribeConfigs.
+    queue = cluster.known_topic(queue_of(name) or "") if is_retry_topic(target.name) else None
+    topic = await _ensure(cluster, NewTopic(name, DELAY_PARTITIONS, config=_CONFIG), queue or target)
     if len(topic.partitions) < DELAY_PARTITIONS:
         raise ConfigError(
             f"the delay topic {name!r} needs {DELAY_PARTITIONS} partitions, and has {len(topic.partitions)}: delete "
@@ -40,8 +45,28 @@ async def ensure_delay_topic(cluster: Cluster, target: TopicMetadata) -> None:
 
 async def ensure_retry_topic(cluster: Cluster, name: str, queue: str) -> TopicMetadata:
     """Create a retry topic for the jobs of ``queue`` unless it exists. Raises ``KafkaError`` and ``ConfigError``."""
-    factor = _replication_factor(await cluster.topic(queue, seconds=CREATE_SECONDS))
-    return await _ensure(cluster, NewTopic(name, 1, factor, _CONFIG))
+    return await _ensure(cluster, NewTopic(name, 1, config=_CONFIG), await cluster.topic(queue, seconds=CREATE_SECONDS))
+
+
+async def replicated_like(cluster: Cluster, topic: NewTopic, queues: Collection[TopicMetadata]) -> NewTopic:
+    """Return ``topic`` with the replication factor and ``min.insync.replicas`` of the safest queue.
+
+    A minimum that is the cluster's, or that the user may not see, is left to the cluster. Raises ``KafkaError``.
+    """
+    # A partition that is being reassigned has more replicas than the others.
+    factors = [min(len(partition.replicas) for partition in queue.partitions.values()) for queue in queues]
+    resources = [ConfigResource("topic", queue.name) for queue in queues]
+    minimums: list[ConfigValue] = []
+    for values in (await describe_configs(cluster, resources, names=[_MIN_ISR], documentation=False)).values():
+        if not isinstance(values, KafkaError):
+            minimums += values
+        elif not isinstance(values, AuthorizationError | UnknownTopicError):
+            raise values
+    config = dict(topic.config)
+    highest = max(minimums, key=lambda minimum: int(minimum.value or 1), default=None)
+    if highest is not None and highest.value and highest.source_name == "topic":
+        config[_MIN_ISR] = highest.value
+    return replace(topic, replication_factor=max(factors, default=-1), config=config)
 
 
 async def look_up(cluster: Cluster, names: Iterable[str], *, operations: bool) -> dict[str, MetadataResponseTopic]:
@@ -79,7 +104,7 @@ async def _require(cluster: Cluster, needs: Mapping[str, Iterable[Operation]]) -
             raise error_of(ErrorCode.TOPIC_AUTHORIZATION_FAILED, message)
 
 
-async def _ensure(cluster: Cluster, wanted: NewTopic) -> TopicMetadata:
+async def _ensure(cluster: Cluster, wanted: NewTopic, queue: TopicMetadata) -> TopicMetadata:
     name = wanted.name
     tries = Retries(cluster, CREATE_SECONDS, initial=0.02)
     created = False
@@ -95,7 +120,7 @@ async def _ensure(cluster: Cluster, wanted: NewTopic) -> TopicMetadata:
         if tries.over or not code.retriable:
             raise topic_error(name, code)
         if code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION and not created:
-            await _create(cluster, wanted)
+            await _create(cluster, await replicated_like(cluster, wanted, [queue]))
             created = True
         else:
             await tries.pause()
@@ -122,8 +147,3 @@ async def _require_retention(cluster: Cluster, name: str) -> None:
             f"topic {name!r} could delete records before they are due. Run: ottla config set topic {name} "
             + " ".join(fixes)
         )
-
-
-def _replication_factor(topic: TopicMetadata) -> int:
-    # A partition that is being reassigned has more replicas than the others.
-    return min(len(partition.replicas) for partition in topic.partitions.values())

@@ -9,7 +9,7 @@ from contextlib import suppress
 from typing import Final
 
 from ottla.client._admin.configs import ConfigResource, alter_configs, describe_configs
-from ottla.client._admin.delay_topics import look_up
+from ottla.client._admin.delay_topics import look_up, replicated_like
 from ottla.client._admin.groups import alter_group_offsets, group_offsets
 from ottla.client._admin.routing import TIMEOUT_MS, only, raise_first
 from ottla.client._admin.topics import NewTopic, create_topics, list_offsets
@@ -176,20 +176,14 @@ async def _create(cluster: Cluster, name: str, sources: Sequence[str], *, for_br
     }
     if for_broker:
         config[TOPIC_ENABLE] = "true"
-    topic = NewTopic(name, 1, await _replication_factor(cluster, sources), config)
+    await cluster.refresh(sources)
+    queues = [queue for queue in map(cluster.known_topic, sources) if queue is not None and queue.partitions]
+    topic = await replicated_like(cluster, NewTopic(name, 1, config=config), queues)
     error = (await create_topics(cluster, [topic], validate_only=False, timeout_ms=TIMEOUT_MS))[name]
     if isinstance(error, AuthorizationError):
         raise _denied(error.code, name, f"Create on Topic:{name}, which does not exist")
     if isinstance(error, KafkaError) and error.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
         raise error_of(error.code, f"dead_letter_topic={name!r}: {error.message}")
-
-
-async def _replication_factor(cluster: Cluster, sources: Sequence[str]) -> int:
-    """Return that of the safest queue, or -1 if none exists. Apache Kafka's default is a single replica."""
-    queues = (await look_up(cluster, sources, operations=False)).values()
-    # A partition that is being reassigned has more replicas than the others.
-    factors = [min(len(own.replica_nodes) for own in queue.partitions) for queue in queues if queue.partitions]
-    return max(factors, default=-1)
 
 
 async def _alter(
