@@ -340,6 +340,10 @@ class Cluster:
         """Return the open main connections, including those to bootstrap addresses."""
         return list(self._connections.connected().values())
 
+    def is_connected_to_other_brokers(self) -> bool:
+        """Return True if an open main connection leads to a broker that is not Ottla's."""
+        return not all(peer.speaks(ApiKey.FETCH_BY_KEY) for peer in self.connected_peers())
+
     async def reauthenticate(self, peer: Peer) -> None:
         """Log in again on an idle connection that cannot be replaced, because the broker keeps state for it (KIP-368).
 

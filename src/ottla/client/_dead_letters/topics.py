@@ -22,7 +22,6 @@ from ottla.model import TopicPartition
 from ottla.model.delays import RECORD_BYTES_MAX
 from ottla.model.topic_names import topic_name_problem
 from ottla.security.acls.model import Operation
-from ottla.wire.apis import ApiKey
 from ottla.wire.dead_letters import COPY_RECORD, TOPIC_ENABLE, TOPIC_NAME
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -73,8 +72,7 @@ async def broker_writes_dead_letters(cluster: Cluster) -> bool:
     """Return True for Ottla's brokers."""
     if not cluster.connected_peers():
         await cluster.refresh([])
-    peers = cluster.connected_peers()
-    return bool(peers) and all(peer.speaks(ApiKey.FETCH_BY_KEY) for peer in peers)
+    return bool(cluster.connected_peers()) and not cluster.is_connected_to_other_brokers()
 
 
 async def visible_settings(cluster: Cluster, resource: ConfigResource) -> dict[str, str]:

@@ -29,7 +29,6 @@ from ottla.client._share.records import RejectRecord, ShareRecord
 from ottla.client._share.schedule import Handover, Schedule
 from ottla.client._share.worker_log import WorkerLog
 from ottla.runtime.supervisor import Supervisor
-from ottla.wire.apis import ApiKey
 
 CANCEL_SECONDS: Final = 1.0
 """How long a cancelled handler may take to end before it is reported."""
@@ -391,8 +390,7 @@ class Worker:
         """Let the handlers finish, cancel those that take too long, and hand all other jobs over."""
         self._stopping.set()
         # Ottla does not count the delivery of a record that is still unacknowledged when the consumer closes.
-        peers = self._fetcher.cluster.connected_peers()
-        self._schedule.stop(closing_is_free=all(peer.speaks(ApiKey.FETCH_BY_KEY) for peer in peers))
+        self._schedule.stop(closing_is_free=not self._fetcher.cluster.is_connected_to_other_brokers())
         try:
             # A task that is cancelled before its first step would not clean up.
             await asyncio.sleep(0)
