@@ -506,6 +506,8 @@ class Log:
             self.advance_log_start(self._bases[count])
         self._delete_files(self.segments[:count], now_ms)
         del self.segments[:count], self._bases[:count]
+        if self.key_index is not None:
+            self.key_index.record_start_advanced()
         self._note_unsynced(self.directory)
         return count
 

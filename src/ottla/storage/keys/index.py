@@ -6,6 +6,9 @@ append adds to the last buffer, a full buffer becomes a run, and runs are merged
 There is one way to recover. A part that may differ from the log is dropped, which leaves a *gap*, and ``fill_step``
 fills gaps from the log. Lookups raise ``KeyIndexNotReady`` while there is one. No failure of the index fails an append.
 
+The index begins with the segment that has the log start. Its trimmed records are still in the file, and so may be the
+marker of an erasure that has to remove them.
+
 Invariants: parts are sorted, not empty and do not overlap; a part has an entry for every keyed record of the batches
 whose last offset is in its range. All methods belong to the event loop's thread.
 """
@@ -29,7 +32,7 @@ from ottla.storage.keys.files import RunFiles
 from ottla.storage.keys.hits import HitReader, KeyedRecord, WrongEntry
 from ottla.storage.keys.merge import Merge, choose_merge, entry_count, merged_header
 from ottla.storage.keys.runs import DamagedRun, Run
-from ottla.storage.keys.source import Source, end_offset_of, ends_sealed_segment, segment_at
+from ottla.storage.keys.source import Source, end_offset_of, ends_sealed_segment, segment_at, stored_start_offset
 from ottla.storage.segments.segment import Segment
 from ottla.wire.errors import KafkaError
 
@@ -74,6 +77,8 @@ class KeyIndex:
         self._write_failure: str | None = None
         """Why no runs are written until ``retry``."""
         self._merge_lacks_space = False
+        self._skipped_below = 0
+        """Trimmed records that cannot be read are left out up to this offset, so that a trim repairs the index."""
         self.erasures = Erasures()
         """Those of the log's markers. Some may be missing unless the index is ``ready``."""
         for run in runs:
@@ -149,9 +154,12 @@ class KeyIndex:
             except OSError as error:
                 raise storage_error(f"{self._log.directory} could not be read: {error}") from error
 
+    def _start_offset(self) -> int:
+        return max(stored_start_offset(self._log), min(self._skipped_below, self._log.local_start_offset))
+
     def _gaps(self) -> list[range]:
         gaps = []
-        offset = self._log.local_start_offset
+        offset = self._start_offset()
         for part in self._parts:
             if part.start > offset:
                 gaps.append(range(offset, part.start))
@@ -198,8 +206,10 @@ class KeyIndex:
             _log.warning("rebuilding the key index of a cleaned segment", path=cleaned.log_path, reason=error)
 
     def record_start_advanced(self) -> None:
-        """Drop the parts whose records have all been deleted."""
-        while self._parts and self._parts[0].end <= self._log.local_start_offset:
+        """Drop the parts of the segments below the log start."""
+        if self._read_failure is not None:
+            self._skipped_below = self._log.local_start_offset
+        while self._parts and self._parts[0].end <= stored_start_offset(self._log):
             self._remove(self._parts[0])
 
     def record_truncation(self, offset: int) -> None:
@@ -303,10 +313,18 @@ class KeyIndex:
             finally:
                 self._record_growth(buffer, offset, count)
         except (OSError, KafkaError) as error:
-            self._read_failure = f"the batch at offset {self._gaps()[0].start} cannot be read: {error}"
-            _log.error("key index not built", path=segment.log_path, reason=self._read_failure)
-            self._scheduler.retry_later(self)
+            self._record_unreadable(segment, self._gaps()[0].start, error)
         return True
+
+    def _record_unreadable(self, segment: Segment, offset: int, error: Exception) -> None:
+        reason = f"the batch at offset {offset} cannot be read: {error}"
+        if offset < self._log.local_start_offset:
+            self._skipped_below = self._log.local_start_offset
+            _log.warning("trimmed records not searched for erasures", path=segment.log_path, reason=reason)
+            return
+        self._read_failure = reason
+        _log.error("key index not built", path=segment.log_path, reason=reason)
+        self._scheduler.retry_later(self)
 
     def _merge_step(self) -> bool:
         try:

@@ -48,6 +48,11 @@ def segment_at(log: Source, offset: int) -> Segment:
     return log.segments[max(bisect_right(log.segments, offset, key=_base_offset) - 1, 0)]
 
 
+def stored_start_offset(log: Source) -> int:
+    """Return the base offset of the segment with the log start. Retention deletes only the segments before it."""
+    return segment_at(log, log.local_start_offset).base_offset
+
+
 def end_offset_of(log: Source, segment: Segment) -> int:
     """Return the base offset of the next segment, or the end of the log."""
     following = bisect_right(log.segments, segment.base_offset, key=_base_offset)
@@ -62,7 +67,7 @@ def ends_sealed_segment(log: Source, offset: int) -> bool:
 
 def is_unchanged(log: Source, start: int, end: int, anchors: Sequence[Anchor]) -> bool:
     """Return True if the offsets ``[start, end)`` have the batches that were indexed. Raises ``OSError``."""
-    if not log.local_start_offset < end <= log.log_end_offset:
+    if not stored_start_offset(log) < end <= log.log_end_offset:
         return False
     first = max(bisect_right(log.segments, start, key=_base_offset) - 1, 0)
     segments = log.segments[first : bisect_left(log.segments, end, key=_base_offset)]

@@ -13,7 +13,7 @@ from ottla.config.log import LogConfig
 from ottla.keys.erasure import erasure_batches
 from ottla.model import TopicPartition, Uuid
 from ottla.records.batch import Codec, iter_headers, stamp
-from ottla.records.builder import BatchBuilder
+from ottla.records.builder import BatchBuilder, batch_of_one
 from ottla.records.control import EndTransaction, end_transaction_batch
 from ottla.records.reader import Record, read_records
 from ottla.storage.compaction.cleanable_range import swap_in
@@ -172,6 +172,30 @@ def test_frequent_erasures_do_not_leave_a_segment_each(scratch: Path) -> None:
         erase(store, log)
     assert len(log.segments) <= 2 + log.size // 1000
     store.close(clean=False)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("clean", [False, True])
+@pytest.mark.parametrize("later_records", [0, 1])
+def test_an_erasure_below_the_log_start_outlasts_a_restart(scratch: Path, later_records: int, clean: bool) -> None:
+    store, log = open_log(scratch, UnsyncedDisk())
+    append(log, batch_of_one(7, ERASED, b"private") + erasure_batches(ERASED, 7))
+    assert log.key_index is not None
+    log.key_index.evict()
+    for _ in range(later_records):
+        append(log, batch_of_one(7, b"bob", b"kept"))
+    log.advance_log_start(3)
+    store.checkpoint_log_starts()
+    store.close(clean=clean)
+
+    store, log = open_log(scratch, UnsyncedDisk())
+    assert store.key_indexes is not None
+    assert log.key_index is not None
+    while store.key_indexes.work():
+        pass
+    assert log.log_start_offset == 3
+    assert [erasure.offset for erasure in log.key_index.erasures.in_order] == [1]
+    assert_erases(scratch, store, log, records_of(log), outline_of(log))
 
 
 def test_a_truncated_erasure_is_forgotten(scratch: Path) -> None:

@@ -175,6 +175,10 @@ def test_an_unreadable_batch_is_named_until_it_is_deleted(broker: Broker) -> Non
         offsets(log, b"a")
     log.advance_log_start(2)
     assert offsets(log, b"a") == [2]
+    broker.store.checkpoint_log_starts()
+    log = broker.start()
+    broker.settle()
+    assert offsets(log, b"a") == [2]
 
 
 def test_a_full_disk_fails_lookups_only_when_the_memory_is_full_too(broker: Broker) -> None:
@@ -238,6 +242,8 @@ def test_files_go_with_their_records_and_large_ones_are_purged(broker: Broker, m
     append(log, b"a")
     append(log, *[b"a"] * 100)
     log.advance_log_start(log.log_end_offset)
+    log.roll(0)
+    log.retain(0, log.log_end_offset)
     assert [path.suffix for path in broker.files()] == [".deleted"]
     broker.store.key_indexes.purge()
     assert not broker.files()
