@@ -185,6 +185,14 @@ def test_the_snapshot_is_erased_with_the_events(
     assert files_with(data, [person]) == []
 
 
+def test_the_snapshot_topic_gets_the_deadline_of_the_events(bootstrap: str, indexed_topic: Callable[..., str]) -> None:
+    topic = indexed_topic(1, {"ottla.erasure.deadline.ms": "3600000"})
+    with EventStore(bootstrap, topic, state=int, fold=lambda count, _: count + 1) as store:
+        store.load_state(b"ann")
+        of_events, of_snapshots = store.erase(b"ann")
+    assert abs(of_snapshots.deadline_ms - of_events.deadline_ms) < 3_600_000
+
+
 @pytest.mark.soak
 def test_trimmed_records_and_a_moving_replica_are_erased(
     admin: Admin, bootstrap: str, data: Path, person: bytes

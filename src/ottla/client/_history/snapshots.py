@@ -15,7 +15,7 @@ from typing import Any, Final
 from msgspec import Struct
 
 from ottla.client._consumer.decode import ConsumerRecord
-from ottla.client._errors import ConflictError, IncompleteHistoryError, RecordTooLargeError
+from ottla.client._errors import AuthorizationError, ConflictError, IncompleteHistoryError, RecordTooLargeError
 from ottla.client._history.events import History, LoadedState
 from ottla.client._history.keyed_topic import KeyedTopic
 from ottla.client._history.loader import Loader
@@ -39,6 +39,7 @@ TOPIC_CONFIG: Final = {
     "ottla.key.index": "true",
     "segment.bytes": str(64 * 1024 * 1024),
 }
+INHERITED_SETTINGS: Final = ("ottla.erasure.deadline.ms",)
 
 
 def snapshot_topic(topic: str) -> str:
@@ -149,7 +150,8 @@ class Snapshots:
             errors = await cluster.refresh([self._name])
             if errors.get(self._name) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
                 partitions = self._events.metadata.partitions
-                new = NewTopic(self._name, len(partitions), len(partitions[0].replicas), TOPIC_CONFIG)
+                config = TOPIC_CONFIG | await self._inherited_settings()
+                new = NewTopic(self._name, len(partitions), len(partitions[0].replicas), config)
                 created = await create_topics(cluster, [new], validate_only=False, timeout_ms=WAIT_SECONDS * 1000)
                 result = created[self._name]
                 if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
@@ -157,3 +159,17 @@ class Snapshots:
             metadata = await cluster.topic(self._name, seconds=WAIT_SECONDS)
             self._topic = KeyedTopic(self._events.producer, metadata, seconds=WAIT_SECONDS)
             return self._topic
+
+    async def _inherited_settings(self) -> dict[str, str]:
+        """Return those that the events' topic sets itself. The brokers' defaults apply to both topics anyway."""
+        from ottla.client._admin.configs import ConfigResource, describe_configs  # noqa: PLC0415 - only with a fold
+        from ottla.client._admin.routing import only  # noqa: PLC0415
+
+        resource = ConfigResource("topic", self._events.name)
+        found = await describe_configs(self._events.cluster, [resource], names=INHERITED_SETTINGS, documentation=False)
+        try:
+            values = only(found, resource)
+        except AuthorizationError as error:
+            self._events.warn_once(f"{self._name} cannot inherit ottla.erasure.deadline.ms", error)
+            return {}
+        return {entry.name: entry.value for entry in values if entry.value and entry.source_name == "topic"}
