@@ -130,7 +130,9 @@ class ConflictError(InvalidRecordError):
 
 
 class DuplicateEventError(InvalidRecordError):
-    """An append was not written, because it has some of the event ids of an earlier append, but is not that append."""
+    """An append was not written, because it has some of the event ids of an earlier append. Either it is not that
+    append, or one of its keys has been erased since.
+    """
 
 
 class OutcomeUnknownError(KafkaError):

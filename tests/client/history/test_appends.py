@@ -74,6 +74,16 @@ def test_only_the_same_ids_repeat_an_append(bootstrap: str, topic: str) -> None:
         assert [event.id for event in store.load("k").recorded] == ["a", "b", "c"]
 
 
+def test_keys_of_two_appends_with_the_same_ids_are_no_repetition(bootstrap: str, topic: str) -> None:
+    def append(keys: str) -> list[int]:
+        return list(store.append_many([Append(key, [NewEvent(b"v", "t")], -1) for key in keys]))
+
+    with EventStore(bootstrap, topic) as store:
+        assert [append("ab"), append("cd"), append("ba")] == [[0, 1], [2, 3], [1, 0]]
+        with pytest.raises(DuplicateEventError, match="from another append than key b'a'"):
+            append("ac")
+
+
 @pytest.mark.parametrize("partitions", [1, 2])
 def test_racing_repetitions_are_written_once(
     bootstrap: str, indexed_topic: Callable[..., str], partitions: int

@@ -24,10 +24,13 @@ from harness.key_histories import (
 )
 from harness.processes import wait_until
 from ottla.client import (
+    Append,
     AuthorizationError,
     ConfigResource,
     ConflictError,
+    DuplicateEventError,
     IncompleteHistoryError,
+    NewEvent,
     TopicPartition,
     UnsupportedError,
 )
@@ -159,6 +162,24 @@ def test_old_versions_conflict_and_the_key_can_be_used_anew(
     # A reader that had the first page before the erasure must not join the old events with the new ones.
     [page] = admin.key_history(topic, person, partition=0, from_offset=last)
     assert [record.value for record in page.records] == [None, b"new"]
+
+
+def test_a_repeated_append_to_an_erased_key_is_not_taken_for_a_new_one(
+    admin: Admin, bootstrap: str, topic: str, person: bytes
+) -> None:
+    def assert_refused() -> None:
+        with pytest.raises(DuplicateEventError, match=r"was erased.*do not repeat it with new ids"):
+            store.append_many(transfer)
+        assert (store.load(person).events, store.load(b"bob").events) == ([], [b"in"])
+
+    transfer = [Append(person, [NewEvent(b"out", "t")], -1), Append(b"bob", [NewEvent(b"in", "t")], -1)]
+    with EventStore(bootstrap, topic) as store:
+        store.append_many(transfer)
+        store.erase(person)
+        assert_refused()
+        configure(admin, topic, SHORT_DEADLINE)
+        wait_erased(admin, topic)
+        assert_refused()
 
 
 def test_the_snapshot_is_erased_with_the_events(

@@ -24,7 +24,8 @@ from ottla.client._history.repeats import (
     find_last_event,
     has_lost,
     is_repeatable,
-    overlap_error,
+    missing_events_error,
+    versions_of_append,
     with_header,
 )
 from ottla.client._history.version import NEW_KEY, Version, is_other_record, version_of
@@ -151,14 +152,14 @@ class Appender:
         found = [await self._last_event(part) for part in parts]
         if not any(found):
             return None
-        versions = []
+        last_events = []
         for part, record in zip(parts, found, strict=True):
             # The append may have been committed between two of the reads.
             last = record or await self._last_event(part)
             if last is None:
-                raise overlap_error(part.key, "lacks its events, although another key has them")
-            versions.append(version_of(last))
-        return versions
+                raise missing_events_error(part.key)
+            last_events.append(last)
+        return versions_of_append(last_events)
 
     async def _last_event(self, part: KeyAppend) -> ConsumerRecord | None:
         pages = await self._topic.read(part.key, {self._topic.partition_of(part.key): LOG_START})
@@ -169,18 +170,18 @@ class Appender:
         cause = unknown.__cause__
         if not isinstance(cause, ConflictError):
             raise unknown
-        versions = []
+        last_events = []
         is_lost = False
         with suppress(KafkaError, RuntimeError):  # The latter if the store was closed meanwhile.
             for part in parts:
                 pages = await self._topic.read(part.key, {self._topic.partition_of(part.key): part.expected + 1})
                 records = [record for page in pages for record in page.records]
                 if last := find_last_event(part, records):
-                    versions.append(version_of(last))
+                    last_events.append(last)
                 elif not possible_loss(pages[0], part.expected) and has_lost(part, records):
                     is_lost = True
-        if len(versions) == len(parts):
-            return versions
+        if len(last_events) == len(parts):
+            return versions_of_append(last_events)
         if is_lost:
             raise cause from None
         raise unknown
