@@ -34,6 +34,11 @@ class DeliveryWait(NamedTuple):
     """The record with the oldest lock, unless the group's lock duration allows for it."""
     held_ms: int = 0
 
+    @property
+    def is_within_lock_duration(self) -> bool:
+        """True if a member has a job, and the group's raised lock duration allows for it and for the wait."""
+        return self.is_working and self.held_offset < 0
+
 
 def asks_in_flight(tags: Tags) -> bool:
     """Return True if a group of a request with these tagged fields is meant for the partitions' leader."""

@@ -18,12 +18,17 @@ def test_a_job_within_a_raised_lock_duration_is_no_stall(tmp_path: Path) -> None
     with KafkaBroker(config={"group.share.max.record.lock.duration.ms": "300000"}) as broker, ExitStack() as workers:
         bootstrap = broker.bootstrap_servers
         ottla = Ottla(bootstrap, tmp_path)
-        send(bootstrap, "jobs", 1)
+        # Each worker is busy with the job of one partition, while that of the other one waits.
+        ottla("topic", "create", "jobs", "--partitions", "2")
+        for partition in ("0", "1"):
+            ottla("produce", "jobs", "--partition", partition, stdin=b"job\n")
         # The group with the long jobs begins first, so it has waited longer when the other one is reported.
         for group, lock_ms in (("patient", 300_000), ("hung", 30_000)):
             settings = ("share.auto.offset.reset=earliest", f"share.record.lock.duration.ms={lock_ms}")
             ottla("config", "set", "group", group, *settings)
-            worker = ShareConsumer(bootstrap, group=group, topics=["jobs"], acknowledgement_mode="explicit")
+            worker = ShareConsumer(
+                bootstrap, group=group, topics=["jobs"], acknowledgement_mode="explicit", max_poll_records=1
+            )
             until(partial(workers.enter_context(worker).get_many, seconds=0.1), "a delivery")
         stalls: list[str] = []
 

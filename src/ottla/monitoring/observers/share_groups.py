@@ -66,6 +66,9 @@ def stall_of(group: GroupSnapshot) -> Stall | None:
         return Stall(cause, waits[partition].waited_ms / 1000)
     if all(wait.is_working for wait in waits.values()):
         return None
+    # While a member is busy with a job of one partition, the records of its others wait without a lock.
+    if any(wait.is_within_lock_duration for wait in waits.values()):
+        return None
     cause = next(iter(group.dead_letter_errors.values()), "its members complete no record, although records wait")
     if (slowest := slowest_of(group)) is not None:
         cause += f"; they hold {count_text(sum(group.in_flight.values()), 'record')}, and {slowest.reason}"
