@@ -34,6 +34,7 @@ _MODULES: Final = {
     "ottla.client._consumer.ranges": ("RangeRead",),
     "ottla.client._consumer.skipped": ("skipped_offsets", "take_skipped_ranges", "watch_fetches"),
     "ottla.client._dead_letters.letters": ("DeadLetterId",),
+    "ottla.client._dead_letters.topics": ("progress_group",),
     "ottla.client._delays.watch": ("keep_delivering",),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.groups": ("GroupSnapshot",),
@@ -70,6 +71,7 @@ if TYPE_CHECKING:
     from ottla.client._consumer.ranges import RangeRead
     from ottla.client._consumer.skipped import skipped_offsets, take_skipped_ranges, watch_fetches
     from ottla.client._dead_letters.letters import DeadLetterId
+    from ottla.client._dead_letters.topics import progress_group
     from ottla.client._delays.watch import keep_delivering
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.groups import GroupSnapshot

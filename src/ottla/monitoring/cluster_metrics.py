@@ -6,7 +6,7 @@ The lag in seconds has the names and labels of kafka-lag-exporter.
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.client._internal import ClusterSnapshot, Position
+from ottla.client._internal import ClusterSnapshot, Position, progress_group
 from ottla.model import TopicPartition
 from ottla.model.delays import is_delay_topic
 from ottla.model.internal_topics import BACKUPS
@@ -27,9 +27,10 @@ async def add_cluster_metrics(exposition: Exposition, snapshot: ClusterSnapshot,
         age.add(max(0, now_ms - backup_ms) / 1000)
     members = exposition.gauge("kafka_consumergroup_members", "Members of a group.")
     partition_counts = {topic.name: len(topic.partitions) for topic in snapshot.topics}
+    progress_groups = {progress_group(name) for name, group in snapshot.groups.items() if group.type == "share"}
     async for name, group in time_sliced(sorted(snapshot.groups.items())):
-        # The records of a delay topic are meant to wait.
-        if not is_delay_topic(name):
+        # Delayed records and dead letters are meant to wait, and have their own alerts.
+        if not is_delay_topic(name) and name not in progress_groups:
             _add_lag_seconds(exposition, snapshot, name, group.offsets, now_ms)
         if group.type == "share":
             _add_share_group(exposition, snapshot, name)

@@ -86,3 +86,19 @@ async def test_a_share_group_has_its_own_metrics_and_none_for_unknown_values() -
         "kafka_consumergroup_group_max_lag_seconds": [2.5],
     }
     assert {name: samples.values(name) for name in expected} == expected
+
+
+async def test_dead_letters_that_wait_are_no_lag_but_those_of_an_ordinary_consumer_are() -> None:
+    behind = GroupSnapshot(members=0, offsets={PARTITIONS[0]: 4})
+    queue = GroupSnapshot(type="share", members=0, offsets={})
+    snapshot = ClusterSnapshot(
+        brokers={},
+        topics=(),
+        groups={"workers": queue, "workers.dead-letters": behind, "audit.dead-letters": behind},
+        timestamps={Position(PARTITIONS[0], 4): 7_500},
+    )
+    exposition = Exposition()
+    await add_cluster_metrics(exposition, snapshot, now_ms=10_000)
+    samples = Samples(exposition.text())
+    assert samples.values("kafka_consumergroup_group_max_lag_seconds", group="workers.dead-letters") == []
+    assert samples.values("kafka_consumergroup_group_max_lag_seconds", group="audit.dead-letters") == [2.5]
