@@ -1,6 +1,6 @@
 """Delay topics: records that are overdue because nothing moves them, and records that their target refuses."""
 
-from contextlib import aclosing, suppress
+from contextlib import aclosing
 from typing import Final
 
 from ottla.client import AuthorizationError, Consumer, ConsumerRecord
@@ -40,15 +40,22 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
 
 
 def _status(
-    cluster: ObservedCluster, name: str, target: str, levels: dict[TopicPartition, range], records: list[ConsumerRecord]
+    cluster: ObservedCluster,
+    name: str,
+    target: str,
+    levels: dict[TopicPartition, range],
+    records: list[ConsumerRecord] | None,
 ) -> JobStatus:
     groups = cluster.snapshot.groups
     has_movers = name in groups and groups[name].members != 0
     if refused := levels.get(TopicPartition(name, REFUSED_PARTITION)):
-        errors = (unwrap_delay(record.headers)[0].error for record in records)
+        errors = (unwrap_delay(record.headers)[0].error for record in records or ())
         reason = next(filter(None, errors), f"the reason is in the headers of {name}-{REFUSED_PARTITION}")
         failure = f"the topic refuses {count_text(len(refused), 'delayed record')}: {reason}"
         return JobStatus(name=target, state="failed", failure=failure)
+    if records is None:
+        warning = f"its due times are not checked: the user may not read the topic {name}"
+        return JobStatus(name=target, state="running" if has_movers else "paused", warnings=(warning,))
     due_times = [unwrap_delay(record.headers)[0].due_at(record.timestamp) for record in records]
     seconds = (cluster.now_ms - min(due_times, default=cluster.now_ms)) / 1000
     if seconds <= 0:
@@ -70,16 +77,18 @@ def _is_consumed(snapshot: ClusterSnapshot, topic: str) -> bool:
     return any(partition.topic == topic for group in active for partition in (*group.offsets, *group.backlog))
 
 
-async def _first_records(cluster: ObservedCluster, levels: dict[TopicPartition, range]) -> list[ConsumerRecord]:
-    """Return the first records of each level; none if the user may not read them."""
+async def _first_records(cluster: ObservedCluster, levels: dict[TopicPartition, range]) -> list[ConsumerRecord] | None:
+    """Return the first records of each level, or None if the user may not read them."""
     ranges = {level: offsets[:SAMPLE_RECORDS] for level, offsets in levels.items()}
     records: list[ConsumerRecord] = []
     consumer: Consumer[bytes, bytes] = Consumer(
         **connection_options(cluster.clients), max_partition_fetch_bytes=SAMPLE_BYTES, prefetch_bytes=SAMPLE_BYTES
     )
-    with suppress(AuthorizationError):
+    try:
         async with consumer, aclosing(consumer.read_ranges(ranges, skip_deleted=True)) as batches:
             async for batch in batches:
                 records += batch
                 consumer.pause(TopicPartition(batch.topic, batch.partition))
+    except AuthorizationError:
+        return None
     return records
