@@ -25,7 +25,7 @@ from ottla.client.sync import Admin, Producer
 from ottla.monitoring.job_metrics import add_observed_metrics
 from ottla.monitoring.job_rules import judge_drops, judge_jobs
 from ottla.monitoring.jobs import Drops, JobStatus, Stall, add_job_metrics
-from ottla.monitoring.kinds import CONNECTORS, QUERIES
+from ottla.monitoring.kinds import CONNECTORS, QUERIES, SHARE_GROUPS
 from ottla.monitoring.observation import Observation
 from ottla.operations.rows import JobName
 from ottla.runtime.metrics import Exposition, labels
@@ -91,10 +91,10 @@ def wait_for_rows(
 def alerts_are(exposition: str, expected: set[tuple[str, str]], directory: Path, *options: str) -> bool:
     """Return True if promtool finds that exactly these alerts fire while the metrics stay as they are."""
     (directory / "alerts.yml").write_bytes(clusters.ottla("generate", "alerts", *options).stdout)
-    samples = re.findall(r"^(ottla_(?:connect_task|sql_query)_.*) (\S+)$", exposition, re.MULTILINE)
-    firing = 'ALERTS{alertstate="firing",alertname=~"(ConnectorTask|SqlQuery).*"}'
-    named = f'label_join({firing}, "name", "", "connector", "query")'
-    kinds = f'label_replace({named}, "kind", "$1", "alertname", "(?:ConnectorTask|SqlQuery)(.*)")'
+    samples = re.findall(r"^(ottla_(?:connect_task|sql_query|share_group)_.*) (\S+)$", exposition, re.MULTILINE)
+    firing = 'ALERTS{alertstate="firing",alertname=~"(ConnectorTask|SqlQuery|ShareGroup).*"}'
+    named = f'label_join({firing}, "name", "", "connector", "query", "group")'
+    kinds = f'label_replace({named}, "kind", "$1", "alertname", "(?:ConnectorTask|SqlQuery|ShareGroup)(.*)")'
     check = {
         "expr": f"group by (kind, name) ({kinds})",
         "eval_time": "3m",
@@ -143,6 +143,14 @@ def test_the_alerts_agree_with_the_rules_at_their_thresholds(tmp_path: Path) -> 
     }
     assert found == {(kind, f"{name}-{noun}") for name, kind in kinds.items() for noun in ("connector", "query")}
     assert alerts_are(exposition.text(), found, tmp_path)
+
+
+def test_the_alert_about_a_slow_record_follows_stalled_after(tmp_path: Path) -> None:
+    jobs = [JobStatus(name=f"for-{held}", state="running", slowest=Stall("s", held)) for held in (599, 600)]
+    exposition = Exposition()
+    add_observed_metrics(exposition, Observation(jobs={SHARE_GROUPS: jobs}))
+    assert [row.finding for row in judge_jobs(SHARE_GROUPS, jobs, stall_seconds=600)] == ["share group for-600: s"]
+    assert alerts_are(exposition.text(), {("Warning", "for-600")}, tmp_path, "--stalled-after", "10m")
 
 
 def test_commands_console_and_alerts_report_the_same_faults(tmp_path: Path) -> None:

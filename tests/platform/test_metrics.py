@@ -28,7 +28,7 @@ SMALL = (
     "rlmm.config.remote.log.metadata.topic.num.partitions=1",
     "group.initial.rebalance.delay.ms=0",
 )
-JOB_FACTS = ("failed", "stalled_seconds", "warnings", "unacknowledged_records")
+JOB_FACTS = ("failed", "stalled_seconds", "slowest_seconds", "warnings", "unacknowledged_records")
 INHERITED_NAME = re.compile(r'kafka_\w+ non-histogram and non-summary metrics should not have "_(count|sum)" suffix')
 
 

@@ -120,7 +120,10 @@ def add_job_metrics(exposition: Exposition, prefix: str, jobs: Iterable[tuple[Jo
     for job, named in jobs:
         failed.add(job.state == "failed", named)
         stalled.add(0 if job.stall is None else job.stall.seconds, named)
-        warnings.add(len(job.all_warnings(STALL_SECONDS)), named)
+        warnings.add(len(job.warnings), named)
+        if job.slowest is not None:
+            slowest = exposition.gauge(f"{prefix}_slowest_seconds", "How long it has worked on its oldest record.")
+            slowest.add(job.slowest.seconds, named)
         if job.drops is None:
             continue
         dropped.add(job.drops.count, named)

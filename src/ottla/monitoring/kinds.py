@@ -37,6 +37,8 @@ class JobKind(Struct, frozen=True, kw_only=True):
     """The label that has the job's name."""
     has_tasks: bool = False
     """Whether the metrics also have the label ``task``."""
+    has_slowest: bool = False
+    """Whether its jobs report ``JobStatus.slowest``."""
     alert: str
     """The prefix of the names of its alerts."""
     observe: Callable[[ObservedCluster], Awaitable[list[JobStatus]]] | None = None
@@ -107,6 +109,7 @@ SHARE_GROUPS: Final = JobKind(
     noun="share group",
     metric="ottla_share_group",
     label="group",
+    has_slowest=True,
     alert="ShareGroup",
     observe=share_groups.observe,
     show="ottla group describe {name}",

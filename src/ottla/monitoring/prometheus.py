@@ -98,7 +98,10 @@ def job_alerts(kind: JobKind, stall_seconds: float) -> Iterator[Alert]:
         summary = f"{subject} is stalled; {step}"
         yield Alert(f"{kind.alert}Stalled", "critical", f"{stalled} unless {failed}", summary, is_immediate=True)
     if kind.after_failure or kind.after_stall:
-        warned = f"max {by} ({kind.metric}_warnings) > 0 unless ({failed} or {stalled})"
+        warned = f"max {by} ({kind.metric}_warnings) > 0"
+        if kind.has_slowest:
+            warned = f"({warned} or max {by} ({kind.metric}_slowest_seconds) >= {stall_seconds:g})"
+        warned += f" unless ({failed} or {stalled})"
         yield Alert(f"{kind.alert}Warning", "warning", warned, f"{subject} has a warning; {step}")
     if kind.after_drops:
         summary = f"{subject} has dropped records; {step}"
