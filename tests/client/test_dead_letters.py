@@ -116,7 +116,11 @@ async def set_write(admin: Admin, topic: str, *, allowed: bool) -> None:
 # The worker
 
 
-def test_one_argument_keeps_the_job_with_its_error_and_a_redrive_runs_it_afresh(bootstrap: str, run: Run) -> None:
+def test_one_argument_keeps_the_job_with_its_error_and_a_redrive_runs_it_afresh(
+    bootstrap: str, run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    # The log would have the error's lone surrogate, and pytest-xdist cannot send a report with one.
+    caplog.set_level("CRITICAL", logger="ottla.client")
     queue = WorkQueue(bootstrap)
     topic = f"dlq.{queue.topic}"
     own = (("trace", b"\xff\x00"), ("trace", None))
