@@ -141,7 +141,8 @@ class Snapshots:
 
     async def _open(self) -> KeyedTopic:
         """Return the snapshot topic. A missing one gets the partitions and replicas of the events' topic."""
-        from ottla.client._admin.topics import NewTopic, create_topics  # noqa: PLC0415 - only with a fold
+        from ottla.client._admin.delay_topics import replicated_like  # noqa: PLC0415 - only with a fold
+        from ottla.client._admin.topics import NewTopic, create_topics  # noqa: PLC0415
 
         async with self._opening:
             if self._topic is not None:
@@ -149,9 +150,10 @@ class Snapshots:
             cluster = self._events.cluster
             errors = await cluster.refresh([self._name])
             if errors.get(self._name) is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:
-                partitions = self._events.metadata.partitions
+                events = self._events.metadata
                 config = TOPIC_CONFIG | await self._inherited_settings()
-                new = NewTopic(self._name, len(partitions), len(partitions[0].replicas), config)
+                wanted = NewTopic(self._name, len(events.partitions), config=config)
+                new = await replicated_like(cluster, wanted, [events])
                 created = await create_topics(cluster, [new], validate_only=False, timeout_ms=WAIT_SECONDS * 1000)
                 result = created[self._name]
                 if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
