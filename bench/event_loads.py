@@ -3,9 +3,9 @@
 It uses only the interface of 0.4.0, so that every release since can run it.
 """
 
+import argparse
 import asyncio
 import json
-import sys
 import time
 from dataclasses import dataclass
 from statistics import median
@@ -61,5 +61,15 @@ async def load(bootstrap: str, topic: str) -> dict[str, float]:
     return medians
 
 
+def main() -> None:
+    steps = {"fill": fill, "load": load}
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("bootstrap", help="the broker's address")
+    parser.add_argument("topic", help="the topic of the events")
+    parser.add_argument("step", choices=steps, help="write the events, or measure how long loading them takes")
+    arguments = parser.parse_args()
+    print(json.dumps(loop.run(steps[arguments.step](arguments.bootstrap, arguments.topic))))
+
+
 if __name__ == "__main__":
-    print(json.dumps(loop.run({"fill": fill, "load": load}[sys.argv[3]](*sys.argv[1:3]))))
+    main()
