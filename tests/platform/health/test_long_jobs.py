@@ -2,13 +2,21 @@
 
 import json
 import re
-from contextlib import ExitStack
+import threading
+import time
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack, contextmanager
 from functools import partial
 from pathlib import Path
+from typing import Any
+
+import pytest
 
 from harness.command import Ottla
 from ottla.client import ShareRecord
-from ottla.client.sync import ShareConsumer
+from ottla.client._share import schedule
+from ottla.client.sync import Producer, ShareConsumer
 from ottla.testing import KafkaBroker
 
 from .scenarios import send, until
@@ -68,3 +76,64 @@ def test_a_slow_job_and_a_rejected_one_are_named_with_a_command_that_prints_them
         commands = re.findall(r"`ottla (consume .*?)`", "".join(warnings))
         assert sorted(json.loads(ottla(*command.split()).stdout)["offset"] for command in commands) == [0, 2]
         assert "(rejected: 1): offset 2 of jobs-0 was given up" in ottla("group", "describe", "workers").stdout.decode()
+
+
+@contextmanager
+def working(bootstrap: str, handler: Any, **options: Any) -> Iterator[None]:
+    config = {"share.auto.offset.reset": "earliest"}
+    with (
+        ShareConsumer(bootstrap, group="workers", topics=["jobs"], group_config=config) as worker,
+        ThreadPoolExecutor(1) as threads,
+    ):
+        running = threads.submit(worker.run, handler, **options)
+        try:
+            yield
+        finally:
+            worker.stop()
+            running.result()
+
+
+def health(ottla: Ottla, stalled_after: str) -> str:
+    return ottla.run("cluster", "health", "--stalled-after", stalled_after, "-o", "json").stdout.decode()
+
+
+def test_a_thread_that_hangs_past_its_time_limit_is_named(tmp_path: Path) -> None:
+    released = threading.Event()
+    calls = []
+
+    def handle(job: ShareRecord) -> None:
+        calls.append(job.offset)
+        if job.offset == 1:
+            released.wait()
+
+    with KafkaBroker() as broker:
+        ottla = Ottla(broker.bootstrap_servers, tmp_path)
+        send(broker.bootstrap_servers, "jobs", 3)
+        with working(ottla.bootstrap, handle, concurrency=1, time_limit_ms=10):
+            try:
+                until(lambda: 2 in calls, "the job behind it")
+                until(lambda: "offset 1 of jobs-0 has been locked" in health(ottla, "1s"), "the finding")
+            finally:
+                released.set()
+    assert calls == [0, 1, 2]
+
+
+def test_a_job_that_keeps_failing_is_named_after_its_handover(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    def handle(job: ShareRecord) -> None:
+        if job.delivery_count == 8:
+            monkeypatch.setattr(schedule, "HELD_SECONDS_MAX", 0.0)
+        elif job.retry is not None:
+            monkeypatch.undo()
+        raise KeyError("id")
+
+    with KafkaBroker() as broker:
+        ottla = Ottla(broker.bootstrap_servers, tmp_path)
+        ottla("topic", "create", "jobs")
+        with Producer(ottla.bootstrap) as producer:
+            producer.send("jobs", b"poison", timestamp_ms=round(time.time() * 1000) - 3_600_000)
+        with working(ottla.bootstrap, handle, retry_backoff_max_ms=100):
+            # The lock does not get that old.
+            until(lambda: "offset 0 of jobs-0 keeps failing" in health(ottla, "30m"), "the finding")
+            described = ottla("group", "describe", "workers").stdout.decode()
+            [command] = re.findall(r"warning: offset 0 of jobs-0 keeps failing.*`ottla (consume .*?)`", described)
+            assert json.loads(ottla(*command.split()).stdout)["value"] == "poison"

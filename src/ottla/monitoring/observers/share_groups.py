@@ -4,12 +4,14 @@ Only Ottla's brokers tell for how long a queue has stalled, and what it has give
 records that were deleted while the group was behind.
 """
 
-from collections.abc import Mapping
+import asyncio
+from collections.abc import Mapping, Sequence
 from typing import Final
 
-from ottla.client._internal import ClusterSnapshot, GroupSnapshot
+from ottla.client._internal import ClusterSnapshot, GroupSnapshot, read_held_retries
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
+from ottla.model.delays import Retry
 from ottla.monitoring.jobs import Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.monitoring.observers.deleted_offsets import REASON, Gaps, current_gaps, known_gaps, log_name
@@ -18,6 +20,9 @@ from ottla.wire.share_losses import NO_LOSSES, ShareLosses
 KIND: Final = "share-group"
 DESCRIBED_SECONDS: Final = 10.0
 """`group describe` mentions a shorter wait than the health check does."""
+DESCRIBED_JOBS_MAX: Final = 10
+UNCOUNTED_TRIES_MIN: Final = 5
+"""A stored retry with this many failures that were no attempts keeps failing. Its age counts from its submission."""
 
 
 async def observe(cluster: ObservedCluster) -> list[JobStatus]:
@@ -26,12 +31,14 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     groups = {name: group for name, group in snapshot.groups.items() if group.type == "share"}
     inactive = [name for name, group in groups.items() if group.members == 0]
     gaps = await known_gaps(cluster, KIND, groups, to_store=inactive)
+    retries = await asyncio.gather(*(read_held_retries(cluster.admin, group) for group in groups.values()))
+    held = {name: held_jobs(groups[name], own, cluster.now_ms) for name, own in zip(groups, retries, strict=True)}
     return [
         JobStatus(
             name=name,
             state="paused" if group.members == 0 else "running",
-            stall=stall_of(group) if group.members else None,
-            slowest=slowest_of(group),
+            stall=stall_of(group, held[name]) if group.members else None,
+            slowest=next(iter(held[name]), None),
             warnings=tuple(sorted(set(group.dead_letter_errors.values()))),
             drops=drops_of(snapshot, name, gaps[name], cluster.now_ms),
         )
@@ -39,15 +46,15 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     ]
 
 
-def describe_troubles(name: str, group: GroupSnapshot, log_starts: Mapping[TopicPartition, int]) -> list[str]:
+def describe_troubles(
+    name: str, group: GroupSnapshot, log_starts: Mapping[TopicPartition, int], held: Sequence[Stall]
+) -> list[str]:
     """Return what `group describe` says about a group's stall and its losses, even the acknowledged ones."""
     troubles = sorted(set(group.dead_letter_errors.values()))
     stall = stall_of(group)
-    slowest = slowest_of(group)
     if stall is not None and stall.has_lasted(DESCRIBED_SECONDS):
         troubles.append(f"no progress for {stall.seconds:,.0f} s: {stall.reason}")
-    elif slowest is not None and slowest.has_lasted(DESCRIBED_SECONDS):
-        troubles.append(slowest.reason)
+    troubles += [job.reason for job in held[:DESCRIBED_JOBS_MAX] if job.has_lasted(DESCRIBED_SECONDS)]
     snapshot = ClusterSnapshot(brokers={}, topics=(), start_offsets=dict(log_starts), groups={name: group})
     if (drops := drops_of(snapshot, name, current_gaps(snapshot, name), now_ms=0)) is not None:
         dropped = f"it has dropped {count_text(drops.count, 'record')} ({drops.reasons})"
@@ -55,8 +62,8 @@ def describe_troubles(name: str, group: GroupSnapshot, log_starts: Mapping[Topic
     return troubles
 
 
-def stall_of(group: GroupSnapshot) -> Stall | None:
-    """Return the stall of the longest blocked partition, or else that of the whole group."""
+def stall_of(group: GroupSnapshot, held: Sequence[Stall] = ()) -> Stall | None:
+    """Return the stall of the longest blocked partition, or else that of the whole group and its slowest job."""
     waits = group.waits
     if blocked := [partition for partition, wait in waits.items() if wait.is_blocked]:
         partition = max(blocked, key=lambda partition: waits[partition].waited_ms)
@@ -70,23 +77,30 @@ def stall_of(group: GroupSnapshot) -> Stall | None:
     if any(wait.is_within_lock_duration for wait in waits.values()):
         return None
     cause = next(iter(group.dead_letter_errors.values()), "its members complete no record, although records wait")
-    if (slowest := slowest_of(group)) is not None:
-        cause += f"; they hold {count_text(sum(group.in_flight.values()), 'record')}, and {slowest.reason}"
+    if held:
+        cause += f"; they hold {count_text(sum(group.in_flight.values()), 'record')}, and {held[0].reason}"
     # Members take turns between their partitions, so one of them may wait for long while the group works.
     return Stall(cause, min(wait.waited_ms for wait in waits.values()) / 1000)
 
 
-def slowest_of(group: GroupSnapshot) -> Stall | None:
-    """Return the record that a member has held for the longest time."""
-    held = [(wait.held_ms, partition, wait.held_offset) for partition, wait in group.waits.items() if wait.held_ms]
-    if not held:
-        return None
-    held_ms, partition, offset = max(held)
-    reason = (
-        f"offset {offset} of {partition} has been locked for {held_ms // 1000:,} s, as a job that is long, hangs or "
-        f"keeps failing ({_print_command(partition, offset)} prints it)"
-    )
-    return Stall(reason, held_ms / 1000)
+def held_jobs(group: GroupSnapshot, retries: Mapping[TopicPartition, Retry], now_ms: int) -> list[Stall]:
+    """Return the job with the oldest lock of each partition, the slowest first. ``retries`` are their headers."""
+    held = []
+    for partition, wait in sorted(group.waits.items()):
+        if not wait.held_ms:
+            continue
+        held_ms = wait.held_ms
+        job = f"offset {wait.held_offset} of {partition}"
+        state = f"has been locked for {held_ms // 1000:,} s, as a job that is long, hangs or keeps failing"
+        if (retry := retries.get(partition)) is not None:
+            job = f"offset {retry.offset} of {TopicPartition(retry.topic, retry.partition)}"
+            if retry.tries - retry.attempts - retry.crashes >= UNCOUNTED_TRIES_MIN:
+                # Each handover gives such a job a new lock, whose age would hide it again.
+                held_ms = max(held_ms, now_ms - retry.timestamp)
+                state = f"keeps failing, and is still retried after {retry.tries:,} tries"
+        reason = f"{job} {state} ({_print_command(partition, wait.held_offset)} prints it)"
+        held.append(Stall(reason, held_ms / 1000))
+    return sorted(held, key=lambda stall: stall.seconds, reverse=True)
 
 
 def given_up_text(losses: Mapping[TopicPartition, ShareLosses]) -> str | None:
