@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import json
 import math
+import re
 import signal
 import subprocess
 import sys
@@ -32,6 +33,10 @@ QUICK_JOIN = {"group.share.min.heartbeat.interval.ms": "500", "group.share.heart
 QUICK_EXPIRY = {"group.share.min.session.timeout.ms": "10000", "group.share.session.timeout.ms": "10000"}
 """On Apache Kafka a killed member keeps its partitions until its session expires, by default after 45 seconds."""
 TRICKLE_SECONDS = 0.1
+LAST = Job(name="last-poison", kind="raise", at=math.inf)
+"""It comes when the queue is quiet, so no worker can tell it from an outage."""
+RETRIES_SECONDS = 25
+"""A poison job that has witnesses is given up sooner."""
 _TICK_SECONDS = 0.05
 
 Node = clusters.OttlaNode | clusters.ApacheNode
@@ -158,10 +163,21 @@ class Run:
 
             def is_finished() -> bool:
                 evidence.dead_letters += reader.read()
-                return sending.done() or (self._is_calm() and self._has_outcomes())
+                return self._has_outcomes()
+
+            def is_quiet() -> bool:
+                evidence.dead_letters += reader.read()
+                return sending.done() and self._is_calm() and all(job.is_poison for job in evidence.unfinished())
 
             last_at = max(step.at for step in (*history.jobs, *history.faults))
-            self._wait(is_finished, last_at + patience_seconds)
+            if self._wait(is_quiet, last_at + patience_seconds):
+                sending.result()
+                self._send(producer, LAST)
+                # Apache Kafka does not tell which records are locked.
+                if isinstance(self._nodes[0], clusters.OttlaNode):
+                    self._require_named(is_finished, patience_seconds)
+                sending = self._threads.submit(self._send_witnesses, producer)
+                self._wait(lambda: sending.done() or is_finished(), patience_seconds)
             self._is_over.set()
             sending.result()
             is_complete = self._has_outcomes() and self._wait(lambda: not evidence.unfinished(), patience_seconds)
@@ -175,8 +191,35 @@ class Run:
             self._redrive(patience_seconds)
         return evidence
 
+    def _require_named(self, is_finished: Callable[[], bool], patience_seconds: float) -> None:
+        """Wait until the health check and the group's description each name a poison job that is still retried."""
+        sent_at = time.monotonic()
+        commands = [("group", "describe", GROUP), ("cluster", "health", "--stalled-after", "10s", "-o", "json")]
+
+        def has_named() -> bool:
+            # A job that is repeated after a kill can be a witness.
+            if is_finished():
+                return True
+            waited_seconds = time.monotonic() - sent_at
+            if waited_seconds < 10:
+                return False
+            # Only the oldest lock of a partition is named, and that may be of another poison job.
+            jobs = self._evidence.unfinished() if waited_seconds > RETRIES_SECONDS else [LAST]
+            named = self._named_by(commands[0])
+            if any(job.value in named for job in jobs):
+                del commands[0]
+            return not commands
+
+        self._require(has_named, patience_seconds, "the offset of a job that keeps failing")
+
+    def _named_by(self, command: Sequence[str]) -> bytes:
+        """Return the values of the jobs that a command names, as the commands in its output print them."""
+        output = self._ottla.run(*command).stdout.decode()
+        advised = re.findall(rf"offset \d+ of {TOPIC}-\d+ [^`]*`ottla (consume [^`]*) -f json`", output)
+        return b"".join(self._ottla.run(*arguments.split()).stdout for arguments in advised)
+
     def _redrive(self, patience_seconds: float) -> None:
-        poison = {job.name for job in self._history.jobs if job.is_poison}
+        poison = {job.name for job in self._evidence.sent if job.is_poison}
         self._start_workers(self._history.modes[-1:], is_fixed=True)
         if self._history.redrives_to_running_workers:
             self._require(lambda: all(map(Worker.is_ready, self._workers)), patience_seconds, "the fixed worker")
@@ -192,7 +235,10 @@ class Run:
         for job in self._history.jobs:
             if job.at >= 0 and not self._is_over.wait(self._began_at + job.at - time.monotonic()):
                 self._send(producer, job)
-        # A worker can tell a poison job from an outage only if other jobs succeed.
+        producer.flush()
+
+    def _send_witnesses(self, producer: Producer) -> None:
+        """Send healthy jobs. A worker can tell a poison job from an outage only if other jobs succeed."""
         for number in itertools.count():
             if self._is_over.wait(TRICKLE_SECONDS):
                 break
@@ -208,7 +254,7 @@ class Run:
     def _has_outcomes(self) -> bool:
         """Return True if all jobs of the history are done or dead-lettered."""
         is_sent = all(job in self._evidence.sent for job in self._history.jobs)
-        return is_sent and all(job.at == math.inf for job in self._evidence.unfinished())
+        return is_sent and all(job.at == math.inf and not job.is_poison for job in self._evidence.unfinished())
 
     def _is_calm(self) -> bool:
         return not self._faults and self._restart is None and time.monotonic() > self._outage_ends_at
