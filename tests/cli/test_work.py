@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import re
 import signal
 import subprocess
 from collections.abc import Iterator
@@ -40,6 +41,9 @@ def blocking(job: str):
         time.sleep(0.01)
     print("done", job)
 
+def counting(job: int):
+    begin(str(job))
+
 async def waiting(job: str):
     await asyncio.to_thread(blocking, job)
 """
@@ -54,10 +58,10 @@ class Queue:
         self.group = names.unique("workers")
         (directory / "handlers.py").write_text(HANDLERS)
 
-    def send(self, *jobs: str) -> None:
+    def send(self, *jobs: str | bytes) -> None:
         with Producer(self._ottla.bootstrap) as producer:
             for job in jobs:
-                producer.send(self.topic, job.encode())
+                producer.send(self.topic, job.encode() if isinstance(job, str) else job)
 
     @contextmanager
     def worker(self, *arguments: str) -> Iterator[subprocess.Popen[bytes]]:
@@ -139,6 +143,23 @@ def test_a_job_that_kills_its_child_is_given_up_without_other_jobs(queue: Queue)
     with queue.worker("handlers:blocking", "--processes=1", "--retry-backoff=10ms"):
         queue.wait_for("log", "gave up")
     assert queue.text("begun") == "die\n" * 5
+
+
+@pytest.mark.parametrize("options", [[], ["--processes=1"]], ids=["threads", "processes"])
+def test_a_wrong_annotation_costs_no_job_and_a_malformed_job_is_rejected(queue: Queue, options: list[str]) -> None:
+    words = ["one", "two", "three", "four", "five"]
+    queue.send(*words)
+    with queue.worker("handlers:counting", *options) as process:
+        wait_until(lambda: re.search("all jobs are failing|gave up", queue.text("log")), seconds=90, what="a verdict")
+        process.terminate()
+        process.communicate(timeout=60)
+    assert "gave up" not in queue.text("log")
+    assert re.search("all jobs are failing.*the value is not a valid int", queue.text("log"))
+    queue.send(b"\xff", "six")
+    with queue.worker("handlers:blocking", *options):
+        queue.wait_for("log", "at offset 5 after attempt 1 (RejectRecord: the value is not a valid str")
+        for word in words:
+            queue.wait_for("begun", word)
 
 
 def test_a_child_that_hangs_is_killed_at_the_time_limit(queue: Queue) -> None:

@@ -261,8 +261,13 @@ def test_jobs_need_as_many_replicas_in_sync_as_in_their_queue(bootstrap: str, ru
                 await producer.send(queue, delay_ms=HOUR_MS)
                 await (await send_retry(producer, "g", ShareRecord(queue, 0, 0, 1, None, b"5"), delay_ms=HOUR_MS))
                 async with ShareConsumer(bootstrap, group=unique("workers"), topics=[queue]) as consumer:
+                    running = asyncio.create_task(
+                        consumer.run(lambda _: asyncio.sleep(0), dead_letter_topic=f"dlq.{queue}")
+                    )
+                    while not running.done() and not await admin.find_topics([f"dlq.{queue}"]):
+                        await asyncio.wait([running], timeout=0.05)
                     consumer.stop()
-                    await consumer.run(lambda _: asyncio.sleep(0), dead_letter_topic=f"dlq.{queue}")
+                    await running
                 retries = delays.retry_topic("g", queue)
                 for name in (delays.delay_topic(queue), retries, delays.delay_topic(retries), f"dlq.{queue}"):
                     settings = [entry for entry in await admin.describe_config(name) if entry.source_name == "topic"]

@@ -12,12 +12,14 @@ from math import inf
 from random import Random
 from typing import Any, Literal
 
+from ottla.client._share.evidence import Blame
+from ottla.client._share.failures import Failure
 from ottla.client._share.jobs import Job, Limits
 from ottla.client._share.records import ShareRecord
 from ottla.client._share.schedule import Handover, Schedule
 from ottla.model.delays import Retry
 
-Outcome = Literal["succeeds", "fails", "fails otherwise", "crashes"]
+Outcome = Literal["succeeds", "fails", "fails otherwise", "does not fit", "rejects", "crashes"] | Exception
 Handler = Callable[[int, int], tuple[float, Outcome]]
 """From a job's number and its delivery count to the duration and the outcome of a call."""
 
@@ -60,6 +62,7 @@ class SimulatedQueue:
         self._handler = handler
         self._can_store = can_store
         self._closing_is_free = False
+        self._sees_all_partitions: bool = options.pop("sees_all_partitions", True)
         self._limits: Limits = options.pop("limits", Limits())
         self._options = {"concurrency": 10, "backoff_seconds": 1.0, "backoff_seconds_max": 3600.0, **options}
         self._rng = Random(seed)
@@ -106,7 +109,9 @@ class SimulatedQueue:
         self._available += records
 
     def _start_process(self) -> None:
-        self.processes.append(Process(Schedule(self._limits, rng=self._rng, **self._options)))
+        schedule = Schedule(self._limits, rng=self._rng, **self._options)
+        schedule.sees_all_partitions = self._sees_all_partitions
+        self.processes.append(Process(schedule))
 
     def _end(self, process: Process) -> None:
         self.processes.remove(process)
@@ -163,8 +168,16 @@ class SimulatedQueue:
     def _return(self, process: Process, job: Job, outcome: Outcome) -> None:
         if outcome == "crashes":
             self._end(process)
+        elif isinstance(outcome, Exception):
+            process.schedule.failed(job, self.now, Failure.of(outcome))
         elif outcome.startswith("fails"):
-            process.schedule.failed(job, self.now, error_name=outcome)
+            process.schedule.failed(job, self.now, Failure(outcome, 0))
+        elif outcome == "does not fit":
+            process.schedule.failed(job, self.now, Failure(outcome), Blame.TYPE)
+        elif outcome == "rejects":
+            self.given_up[job.record.offset] = self.now
+            process.locks.remove(_stored(job))
+            process.schedule.rejected(job)
         else:
             assert job.record.offset not in self.done
             self.done[job.record.offset] = self.now

@@ -100,7 +100,7 @@ def command(
 
     The annotation of its parameter is the type of the jobs: a dataclass, a msgspec Struct, a pydantic model, a union of
     them, dict, str or bytes, or ShareRecord[KEY, VALUE] for the whole record. Jobs are JSON, or have an Avro, Protobuf
-    or JSON schema in the registry. A job that does not fit the type is rejected.
+    or JSON schema in the registry. A job that does not fit the type is rejected, if other jobs do fit.
 
     A job is done when the function returns, and retried if it raises an exception other than RejectRecord. An
     `async def` function runs in asyncio, any other in threads. With --processes, a child that dies or exceeds the time

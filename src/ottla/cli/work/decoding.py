@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final, Union, get_origin
 
 import msgspec
 
-from ottla.client import RejectRecord
+from ottla.client._internal import TypeMismatch
 from ottla.formats.contracts.enforcement import with_read_rules
 from ottla.formats.deserializer import Read, reader_of
 from ottla.formats.detection.detector import names_schema
@@ -52,16 +52,16 @@ class Decoder:
         self._readers_of = cache(self._topic_readers)
 
     def decode(self, topic: str, data: bytes, headers: Headers) -> Any:
-        """Return the object. Raises ``RejectRecord`` if the bytes do not fit, and ``_NOT_THE_JOB``."""
+        """Return the object. Raises ``TypeMismatch`` if the bytes do not fit, and ``_NOT_THE_JOB``."""
         try:
             return self._read(topic, data, headers)
         except _NOT_THE_JOB:
             raise
         except Exception as error:  # Of any kind: fastavro raises whatever the bytes lead to.
-            raise self.rejection(str(error) or type(error).__name__) from None
+            raise self.mismatch(str(error) or type(error).__name__) from None
 
-    def rejection(self, reason: str) -> RejectRecord:
-        return RejectRecord(f"the {self._part} is not a valid {self._type_name}: {reason}")
+    def mismatch(self, reason: str) -> TypeMismatch:
+        return TypeMismatch(f"the {self._part} is not a valid {self._type_name}: {reason}")
 
     def _read(self, topic: str, data: bytes, headers: Headers) -> Any:
         if self._kind is bytes or not names_schema(self._part, data, headers):

@@ -48,7 +48,7 @@ class Handler:
         self._values = Decoder("value", value_kind, schemas)
 
     def call(self, record: ShareRecord) -> Any:
-        """Call the function, and return its result. Raises ``RejectRecord`` for a job that does not fit its type."""
+        """Call the function, and return its result. Raises ``TypeMismatch`` for a job that does not fit its type."""
         while True:
             try:
                 argument = self._argument(record)
@@ -72,7 +72,7 @@ class Handler:
             key = _decoded(self._keys, record, record.key)
             return replace(record, key=key, value=_decoded(self._values, record, record.value))
         if record.value is None and not self._values.allows_null:
-            raise self._values.rejection("it is null")
+            raise self._values.mismatch("it is null")
         return _decoded(self._values, record, record.value)
 
 

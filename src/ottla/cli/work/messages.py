@@ -12,6 +12,7 @@ from typing import Final, Self
 from msgspec import Struct
 
 from ottla.client import RejectRecord
+from ottla.client._internal import TypeMismatch, may_be_from_dependency
 
 LENGTH: Final = struct.Struct(">Q")
 
@@ -23,7 +24,8 @@ class Raised(Struct, frozen=True, kw_only=True):
     name: str
     message: str
     trace: str
-    is_rejection: bool
+    base: type[Exception]
+    """The class by which the worker judges it."""
 
     @classmethod
     def of(cls, error: BaseException) -> Self:
@@ -36,18 +38,25 @@ class Raised(Struct, frozen=True, kw_only=True):
             name=type(error).__qualname__,
             message=message,
             trace="".join(traceback.format_exception(error)).rstrip(),
-            is_rejection=isinstance(error, RejectRecord),
+            base=_base_of(error),
         )
 
     def exception(self) -> Exception:
         """Return an exception with the name and the message of the original, and its traceback as a note."""
-        base = RejectRecord if self.is_rejection else Exception
+        base = self.base
         names = {"__module__": self.module, "__qualname__": self.name}
         is_base = (self.module, self.name) == (base.__module__, base.__qualname__)
         kind = base if is_base else type(self.name.rpartition(".")[2], (base,), names)
         error: Exception = kind(self.message)
         error.add_note(f"In the child process:\n{self.trace}")
         return error
+
+
+def _base_of(error: BaseException) -> type[Exception]:
+    for base in (TypeMismatch, RejectRecord):
+        if isinstance(error, base):
+            return base
+    return OSError if may_be_from_dependency(error) else Exception
 
 
 def encode(message: object) -> bytes:

@@ -8,7 +8,13 @@ job that started after the failed try had started, and succeeded after it had fa
                    └── three jobs without any witness ──► outage: nothing counts, until a job succeeds
 
 The number of witnesses grows with the number of unproven jobs, so that one lucky call in an outage proves nothing.
-The proof holds for one class of exception. Another one needs new witnesses, because an outage may have begun.
+
+An outage may begin after the proof, with no other job there to fail. So the proof covers only these later failures:
+
+    the same built-in exception with the same message, such as KeyError('id')     always
+    the same class, but another message, an OSError, or a library's exception     if a job has succeeded since the
+                                                                                  previous one; never the last attempt
+Any other failure needs new witnesses.
 """
 
 from collections import deque
@@ -38,6 +44,8 @@ class Blame(Enum):
 
     UNKNOWN = auto()
     JOB = auto()
+    TYPE = auto()
+    """The job does not fit the handler's type. A retry cannot change that, but either of the two may be wrong."""
     CRASH = auto()
     """The job has ended a process in which it ran alone. That needs no witness, but an outage can cause it too."""
     DEPENDENCY = auto()
@@ -58,7 +66,7 @@ class _Case(Struct, kw_only=True):
     is_excused: bool
     """True if it has failed in an outage."""
     earlier_attempts: int
-    """The failures that were proven before, with another exception."""
+    """The failures that were proven before."""
     has_seen_success: bool = False
     second_start: int | None = None
     """The first try that failed although another job had succeeded since ``first_start``."""
@@ -76,6 +84,7 @@ class Evidence:
         self._without_witness: dict[Origin, int] = {}
         """The start of the failed try, for the latest jobs that have no witness. They need not be held any more."""
         self._first_try_failed: deque[bool] = deque(maxlen=RECENT_JOBS)
+        self._succeeded_at = -inf
         self._unsteady_at = -inf
         """When a job last failed for the first time, or succeeded after a failure."""
 
@@ -83,18 +92,28 @@ class Evidence:
     def is_outage(self) -> bool:
         return len(self._without_witness) >= OUTAGE_JOBS
 
+    def has_no_witness(self, job: Job) -> bool:
+        return job.origin in self._without_witness
+
     def record_success(self, job: Job, now: float) -> None:
         self.successes += 1
+        self._succeeded_at = now
         if job.has_failed:
             self._unsteady_at = now
             self.unproven.pop(job, None)
         else:
             self._first_try_failed.append(False)
         if self._without_witness:
-            earlier = self._without_witness.items()
-            self._without_witness = {origin: start for origin, start in earlier if start > job.start_number}
+            self._end_outage(job)
         if self.unproven:
             self._add_witness(job)
+
+    def record_rejection(self, job: Job) -> None:
+        """Record a ``RejectRecord``. It is no witness, because a handler may reject a job without its dependency."""
+        self.forget(job, is_settled=True)
+        if job.has_failed:
+            # The handler now gets further than it did.
+            self._end_outage(job)
 
     def record_failure(self, job: Job, blame: Blame, now: float) -> Verdict:
         """Judge a failure, and add it to ``job.attempts`` if it counts. ``job.failed_at`` is still the one before."""
@@ -108,10 +127,15 @@ class Evidence:
         else:
             self._note_failure(job, blame)
             verdict = Verdict.OTHERS_FAIL if blame is Blame.DEPENDENCY else self._judge(job, blame)
+        if blame is Blame.TYPE and self._does_type_fit_others(job):
+            job.is_rejected = True
+            verdict = Verdict.COUNTED
         if verdict is Verdict.COUNTED:
-            job.attempts += 1
-            if job not in self.unproven:
-                job.own_errors |= {job.error_name}
+            # Witnesses may have counted the last attempt already.
+            if job.attempts < self.limits.attempts:
+                job.attempts += 1
+            if job not in self.unproven and not job.own_failures:
+                job.own_failures = frozenset({job.failure})
         return verdict
 
     def excuse_all(self) -> None:
@@ -127,16 +151,39 @@ class Evidence:
         if is_settled:
             self._without_witness.pop(job.origin, None)
 
+    def _end_outage(self, job: Job) -> None:
+        earlier = self._without_witness.items()
+        self._without_witness = {origin: start for origin, start in earlier if start > job.start_number}
+
+    def _does_type_fit_others(self, job: Job) -> bool:
+        """Return True if a job has succeeded, and no other one has failed since."""
+        others = self._without_witness.keys() - {job.origin}
+        return self.successes > 0 and not others
+
+    def _is_covered_by_proof(self, job: Job, blame: Blame) -> bool:
+        failure = job.failure
+        if job.own_failures:
+            if all(own.name != failure.name for own in job.own_failures):
+                return False
+        elif job in self.unproven or not (job.attempts or job.is_proven):
+            return False
+        if self.limits.is_explicit or blame not in (Blame.UNKNOWN, Blame.TYPE):
+            return True
+        has_seen_success = self._succeeded_at >= job.failed_at
+        # For a stored retry and for the victim of an outage, there is no earlier exception to compare with.
+        is_repeated = failure in job.own_failures if job.own_failures else has_seen_success
+        if is_repeated and failure.message_hash is not None:
+            return True
+        return has_seen_success and job.attempts != self.limits.attempts - 1
+
     def _note_failure(self, job: Job, blame: Blame) -> None:
-        if job.error_name in job.own_errors:
+        if self._is_covered_by_proof(job, blame):
             self.forget(job, is_settled=job in self.unproven)
             return
         case = self.unproven.get(job)
         if case is None:
-            if (job.attempts or job.is_proven) and not job.own_errors:
-                return
             # A stored retry without attempts comes from an outage, or from a worker that could not tell.
-            is_excused = job.has_failed and not job.own_errors
+            is_excused = job.has_failed and not job.attempts and not job.own_failures
             case = _Case(first_start=job.start_number, is_excused=is_excused, earlier_attempts=job.attempts)
             self.unproven[job] = case
         if blame is Blame.DEPENDENCY:
@@ -184,4 +231,7 @@ class Evidence:
                 job.is_proven = True
                 if not case.is_excused:
                     job.attempts = max(job.attempts, 1)
-                    job.own_errors |= {job.error_name}
+                    job.own_failures |= {job.failure}
+                if case.earlier_attempts == self.limits.attempts - 1:
+                    # The job is still tried once more, in case the witnesses have only seen the end of an outage.
+                    job.attempts = self.limits.attempts

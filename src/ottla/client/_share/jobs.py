@@ -4,6 +4,7 @@ from typing import Final, Self
 
 from msgspec import Struct
 
+from ottla.client._share.failures import Failure
 from ottla.client._share.ledger import Lock
 from ottla.client._share.records import ShareRecord
 
@@ -55,10 +56,10 @@ class Job(Struct, eq=False, kw_only=True):
     has_failed: bool = False
     is_proven: bool = False
     """True if this worker has seen other jobs succeed where this one failed."""
-    error_name: str = ""
-    """The class of its latest exception."""
-    own_errors: frozenset[str] = frozenset()
-    """The classes of exceptions that this worker has found to be the job's own."""
+    failure: Failure = Failure()
+    """Its latest exception."""
+    own_failures: frozenset[Failure] = frozenset()
+    """The exceptions that this worker has found to be the job's own."""
     start_number: int = 0
     """The position of its latest try among those that this worker has started."""
     started_at: float = 0.0
@@ -66,6 +67,8 @@ class Job(Struct, eq=False, kw_only=True):
     due_at: float = 0.0
     is_counted: bool = False
     """True if its latest failure was an attempt."""
+    is_rejected: bool = False
+    """True if its latest failure rules out further attempts."""
     must_be_stored: bool = False
     """True if its record is too near the broker's delivery limit to be kept waiting."""
     storable_at: float = 0.0
@@ -95,7 +98,7 @@ class Job(Struct, eq=False, kw_only=True):
 
     def is_exhausted(self, limits: Limits) -> bool:
         """Return True if its latest failure was its last attempt."""
-        return self.is_counted and self.attempts >= limits.attempts
+        return self.is_counted and (self.is_rejected or self.attempts >= limits.attempts)
 
     def __str__(self) -> str:
         return f"{self.record.topic}-{self.record.partition} at offset {self.record.offset}"

@@ -25,6 +25,7 @@ from typing import Final, NamedTuple
 from msgspec import Struct
 
 from ottla.client._share.evidence import Blame, Evidence, Verdict
+from ottla.client._share.failures import Failure
 from ottla.client._share.jobs import Job, Limits
 from ottla.client._share.ledger import Lock
 from ottla.client._share.records import ShareRecord
@@ -45,6 +46,8 @@ HELD_MAX: Final = 200
 """A partition has 2,000 locks for all workers."""
 HELD_SECONDS_MAX: Final = 300.0
 """After this time another worker gets a chance, because the fault may be this worker's."""
+HELD_IDLE_SECONDS_MAX: Final = 30.0
+"""The same, for a worker that sees only some partitions and has no other job to compare with."""
 SHORT_WAIT_SECONDS: Final = 10.0
 """A wait that is not worth storing the job."""
 OVERTAKEN_MAX: Final = 200
@@ -87,13 +90,15 @@ class _Probes(Struct, kw_only=True):
 
 
 class Schedule:
-    """The jobs of one worker. Each job of ``Plan.start`` is followed by ``succeeded``, ``failed``, ``interrupted`` or
-    ``remove``, and each of ``Plan.store`` by ``stored`` or ``not_stored``.
+    """The jobs of one worker. Each job of ``Plan.start`` is followed by ``succeeded``, ``failed``, ``rejected``,
+    ``interrupted`` or ``remove``, and each of ``Plan.store`` by ``stored`` or ``not_stored``.
     """
 
     def __init__(
         self, limits: Limits, *, concurrency: int, backoff_seconds: float, backoff_seconds_max: float, rng: Random
     ) -> None:
+        self.sees_all_partitions = True
+        """False with Apache Kafka, where other workers may be busy while this one gets no job."""
         self._evidence = Evidence(limits)
         self._concurrency = concurrency
         self._backoff_seconds = min(backoff_seconds, backoff_seconds_max)
@@ -174,10 +179,10 @@ class Schedule:
         if not self._evidence.is_outage:
             self._probes = None
 
-    def failed(self, job: Job, now: float, blame: Blame = Blame.UNKNOWN, error_name: str = "") -> Verdict:
+    def failed(self, job: Job, now: float, failure: Failure, blame: Blame = Blame.UNKNOWN) -> Verdict:
         """Record an exception. The job then waits until ``job.due_at``, unless the next plan gives it up."""
         self._end_try(job)
-        job.error_name = error_name
+        job.failure = failure
         verdict = self._evidence.record_failure(job, blame, now)
         job.crashes = 0
         job.stored_crashes = 0
@@ -188,12 +193,21 @@ class Schedule:
             self._postpone_round(self._probes, now)
         if job.is_exhausted(self.limits):
             # Without retries, no failure has been shown to last, so each still points to an outage.
-            self._evidence.forget(job, is_settled=job.attempts > 1)
+            self._evidence.forget(job, is_settled=job.attempts > 1 and not job.is_rejected)
             self._next.give_up.append(job)
         else:
             job.due_at = now + self._wait_seconds(job)
             self._waiting[job] = None
         return verdict
+
+    def rejected(self, job: Job) -> None:
+        """Record that the handler has given the job up."""
+        self._end_try(job)
+        job.attempts += 1
+        self._evidence.record_rejection(job)
+        if self._probes is not None and not job.has_failed:
+            # The probe has shown nothing, so the next job takes its place.
+            self._probes.new_jobs = min(self._probes.new_jobs + 1, PROBES_MAX)
 
     def interrupted(self, job: Job, now: float) -> None:
         """Record that a stop has cancelled the handler."""
@@ -282,12 +296,20 @@ class Schedule:
         if job.must_be_stored:
             return True
         if job.due_at <= now:
-            return now - job.acquired_at > HELD_SECONDS_MAX
+            return now - job.acquired_at > self._held_seconds_max(job)
         if (not job.attempts and not job.is_proven) or (job in self._evidence.unproven and not job.is_counted):
             # Only this worker can collect the witnesses for its failure.
             return False
         overtaken = self._evidence.successes - job.earlier_successes
         return job.due_at - now > SHORT_WAIT_SECONDS or overtaken > OVERTAKEN_MAX
+
+    def _held_seconds_max(self, job: Job) -> float:
+        evidence = self._evidence
+        # Such a job has no witnesses that a handover would lose. In an outage no other worker would do better.
+        is_idle = evidence.has_no_witness(job) and not evidence.is_outage
+        if is_idle and not self.sees_all_partitions:
+            return HELD_IDLE_SECONDS_MAX
+        return HELD_SECONDS_MAX
 
     def _store(self, job: Job, now: float) -> None:
         delay_seconds = max(job.due_at - now, 0.0)

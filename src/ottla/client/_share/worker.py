@@ -21,6 +21,7 @@ from ottla.client._share.dead_letters import DeadLetters
 from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
 from ottla.client._share.evidence import Blame
+from ottla.client._share.failures import Failure, TypeMismatch, involves_io
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.jobs import Job, Limits, Origin
 from ottla.client._share.ledger import AckType, Lock
@@ -97,19 +98,36 @@ class Worker:
         record_limit, fetcher.record_limit = fetcher.record_limit, True
         fetcher.active_at = inf
         try:
-            await self._dead_letters.prepare()
-            await self._read_limits()
-            async with self._delayed:
-                try:
-                    await self._work()
-                finally:
-                    await self._drain()
+            await self._prepare_unless_stopped()
+            if not self._stopping.is_set():
+                async with self._delayed:
+                    try:
+                        await self._work()
+                    finally:
+                        await self._drain()
         finally:
             self._stopping.clear()
             fetcher.record_limit = record_limit
             fetcher.active_at = -inf
             await self._dead_letters.close()
         await fetcher.flush()
+
+    async def _prepare_unless_stopped(self) -> None:
+        """Prepare the run. A stop cancels that, because a broker may take long, and the next run repeats each step."""
+        supervisor = Supervisor(log_failure=False)
+        preparing = supervisor.spawn(self._prepare(), name="share preparation")
+        stopped = supervisor.spawn(self._stopping.wait(), name="share stop")
+        try:
+            await asyncio.wait([preparing, stopped], return_when=asyncio.FIRST_COMPLETED)
+        finally:
+            await supervisor.stop()
+        if not preparing.cancelled():
+            preparing.result()
+
+    async def _prepare(self) -> None:
+        await self._dead_letters.prepare()
+        await self._read_limits()
+        self._schedule.sees_all_partitions = not self._fetcher.cluster.is_connected_to_other_brokers()
 
     async def _work(self) -> None:
         fetcher = self._fetcher
@@ -243,6 +261,8 @@ class Worker:
         elif is_interrupted:
             self._log.interrupted(job)
             self._schedule.interrupted(job, self._loop.time())
+        elif isinstance(error, TypeMismatch):
+            self._failed(job, error, Blame.TYPE)
         elif isinstance(error, RejectRecord):
             self._reject(job, error)
         elif isinstance(error, ChildProcessError):
@@ -262,23 +282,23 @@ class Worker:
             self._reject(job, cause)
         else:
             # The deserializers of other libraries report an unreachable registry with their own exceptions.
-            self._failed(job, error, Blame.UNKNOWN if _involves_io(error) else Blame.JOB)
+            self._failed(job, error, Blame.UNKNOWN if involves_io(error) else Blame.JOB)
 
     def _failed(self, job: Job, error: BaseException, blame: Blame) -> None:
         now = self._loop.time()
         is_first = not job.has_failed
-        verdict = self._schedule.failed(job, now, blame, type(error).__qualname__)
+        verdict = self._schedule.failed(job, now, Failure.of(error), blame)
         limits = self._schedule.limits
         if job.is_exhausted(limits):
-            self._last_errors[job] = error
-        self._log.failed(job, error, verdict, limits, now=now, is_first=is_first)
+            self._last_errors[job] = RejectRecord(*error.args) if blame is Blame.TYPE else error
+        if not job.is_rejected:
+            self._log.failed(job, error, verdict, limits, now=now, is_first=is_first)
         if now - self._limits_read_at > LIMITS_SECONDS:
             self._limits_read_at = now
             self._supervisor.spawn(self._read_limits(), name="share limits")
 
     def _reject(self, job: Job, reason: RejectRecord) -> None:
-        job.attempts += 1
-        self._schedule.remove(job)
+        self._schedule.rejected(job)
         self._hand_over(job, self._give_up(job, reason))
 
     def _abort(self, job: Job, error: BaseException) -> None:
@@ -415,15 +435,3 @@ class Worker:
         while tasks and self._loop.time() < deadline:
             await self._fetcher.wait_changed(deadline - self._loop.time())
             self._step()
-
-
-def _involves_io(error: BaseException) -> bool:
-    seen: list[BaseException] = []
-    cause: BaseException | None = error
-    while cause is not None and cause not in seen:
-        # An OSError without a number may be a format's own, such as gzip's.
-        if isinstance(cause, ConnectionError | TimeoutError) or (isinstance(cause, OSError) and cause.errno):
-            return True
-        seen.append(cause)
-        cause = cause.__cause__ or cause.__context__
-    return False

@@ -79,17 +79,75 @@ def test_a_lone_job_survives_a_long_outage(jobs: int) -> None:
     assert len(queue.calls[0]) < 200
 
 
+class DriverError(Exception):
+    """As a database's library raises it."""
+
+
+def caused_by(error: Exception, cause: Exception) -> Exception:
+    error.__cause__ = cause
+    return error
+
+
+OWN_AND_OUTAGE = {
+    "another class": (KeyError("id"), RuntimeError("down")),
+    "another message": (RuntimeError("busy"), RuntimeError("down")),
+    "the same OSError": (ConnectionError("down"),) * 2,
+    "the same error of a library": (DriverError("down"),) * 2,
+    "the same cause": (caused_by(RuntimeError("failed"), TimeoutError()),) * 2,
+    "the same group": (ExceptionGroup("failed", [TimeoutError()]),) * 2,
+}
+
+
+@pytest.mark.parametrize("restarts", [False, True])
 @pytest.mark.parametrize("own_failures", [1, 4])
-def test_an_outage_in_a_quiet_queue_does_not_finish_off_a_flaky_job(own_failures: int) -> None:
+@pytest.mark.parametrize("errors", OWN_AND_OUTAGE)
+def test_an_outage_in_a_quiet_queue_does_not_finish_off_a_flaky_job(
+    errors: str, own_failures: int, restarts: bool
+) -> None:
+    own, outage = OWN_AND_OUTAGE[errors]
+
     def handle(number: int, delivery_count: int) -> tuple[float, Outcome]:
         if number > 0 or queue.now > 600:
             return 0.01, "succeeds"
-        return 0.01, "fails" if delivery_count <= own_failures else "fails otherwise"
+        if delivery_count > own_failures:
+            return 0.01, outage
+        queue.submit(at=queue.now + 0.1)
+        if restarts and delivery_count == own_failures:
+            queue.at(queue.now + 0.5, queue.restart)
+        return 0.01, own
 
     queue = SimulatedQueue(handle)
     queue.submit(20)
     queue.run(HOUR)
     assert_settled(queue)
+
+
+def test_an_outage_leaves_a_flaky_job_its_other_attempts() -> None:
+    def handle(number: int, delivery_count: int) -> tuple[float, Outcome]:
+        later_tries = sum(moment > 200 for moment in queue.calls[0])
+        fails = number == 0 and later_tries <= 2
+        return 0.01, ConnectionError("down") if fails else "succeeds"
+
+    queue = SimulatedQueue(handle)
+    queue.submit(20)
+    for second in range(200, 300):
+        queue.submit(at=second)
+    queue.run(HOUR)
+    assert_settled(queue)
+
+
+@pytest.mark.parametrize("poison", [1, 4])
+@pytest.mark.parametrize("interval", [0.003, 0.5, 100])
+def test_poison_that_looks_like_an_outage_is_given_up_while_other_jobs_succeed(interval: float, poison: int) -> None:
+    queue = SimulatedQueue(lambda number, _: (0.001, ConnectionError() if number < poison else "succeeds"))
+    queue.submit(poison + 30)
+    while len(queue.given_up) < poison and queue.now < max(40, 30 * interval):
+        moment = queue.now + interval
+        queue.submit(at=moment)
+        queue.run(moment + 0.002)
+    queue.run(queue.now + 10)
+    assert_settled(queue, range(poison))
+    assert interval > 1 or {len(queue.calls[number]) for number in range(poison)} <= {6, 7}
 
 
 @pytest.mark.parametrize("is_busy", [False, True])
@@ -192,6 +250,71 @@ def test_jobs_that_all_fail_their_first_tries_are_done(first_failures: int) -> N
     assert {len(calls) for calls in queue.calls.values()} == {first_failures + 1}
 
 
+@pytest.mark.parametrize(
+    ("sees_all_partitions", "jobs", "is_stored"), [(False, 1, True), (False, 5, False), (True, 1, False)]
+)
+def test_an_idle_worker_hands_a_job_to_those_with_other_partitions(
+    sees_all_partitions: bool, jobs: int, is_stored: bool
+) -> None:
+    queue = queue_of(jobs, outages=[(0, 600)], sees_all_partitions=sees_all_partitions)
+    queue.run(60)
+    assert bool(queue.stores) is is_stored
+    queue.run(HOUR)
+    assert_settled(queue)
+
+
+# Rejections
+
+
+@pytest.mark.parametrize("backlog", [20, 2000])
+def test_rejections_after_an_outage_run_at_full_speed(backlog: int) -> None:
+    queue = SimulatedQueue(lambda *_: (0.01, "fails" if queue.now < 60 else "rejects"))
+    queue.submit(backlog)
+    queue.run(70)
+    assert_settled(queue, range(backlog))
+    assert not queue.processes[0].schedule.is_probing
+
+
+def test_rejections_behind_jobs_that_still_fail_use_up_no_probes() -> None:
+    queue = SimulatedQueue(lambda number, _: (0.01, "fails" if number < 30 else "rejects"))
+    queue.submit(1000)
+    queue.run(40)
+    assert sorted(queue.given_up) == list(range(30, 1000))
+
+
+def test_rejections_during_an_outage_neither_end_it_nor_condemn_other_jobs() -> None:
+    def handle(number: int, _delivery_count: int) -> tuple[float, Outcome]:
+        return 0.01, "rejects" if number % 2 else "fails" if queue.now < 45 else "succeeds"
+
+    queue = SimulatedQueue(handle)
+    queue.submit(1000)
+    queue.run(45)
+    assert sum(len(calls) for number, calls in queue.calls.items() if number % 2 == 0) < 130
+    queue.run(HOUR)
+    assert_settled(queue, range(1, 1000, 2))
+
+
+@pytest.mark.parametrize(("jobs", "fitting"), [(1, 0), (2, 0), (100, 0), (100, 30)])
+def test_a_type_that_fits_no_job_is_the_workers_fault(jobs: int, fitting: int) -> None:
+    def handle(number: int, _delivery_count: int) -> tuple[float, Outcome]:
+        return 0.01, "succeeds" if number < fitting or queue.now > 700 else "does not fit"
+
+    queue = SimulatedQueue(handle)
+    queue.submit(jobs)
+    queue.at(100, queue.restart)
+    queue.run(HOUR)
+    # The first one after a success is a single bad job, for all that the worker knows.
+    assert_settled(queue, [fitting] if fitting else [])
+
+
+@pytest.mark.parametrize("malformed", [{0}, {10}, {19}, {0, 1, 2, 3}, {5, 6}])
+def test_a_malformed_job_among_good_ones_is_given_up_promptly(malformed: set[int]) -> None:
+    queue = SimulatedQueue(lambda number, _: (0.01, "does not fit" if number in malformed else "succeeds"))
+    queue.submit(20)
+    queue.run(3)
+    assert_settled(queue, malformed)
+
+
 # Poison jobs
 
 
@@ -291,6 +414,7 @@ def check_history(seed: int) -> None:
     moments = sorted(dice.uniform(0, 150) for _ in range(2 * dice.randint(0, 4)))
     outages = list(zip(moments[::2], moments[1::2], strict=True))
     longest = dice.choice([0.01, 0.5, 3.0])
+    failure: Outcome = ConnectionError() if seed % 3 == 0 else "fails"
 
     def handle(number: int, _delivery_count: int) -> tuple[float, Outcome]:
         kind = kinds[number] if number < len(kinds) else "healthy"
@@ -298,9 +422,15 @@ def check_history(seed: int) -> None:
         if kind == "crasher":
             return seconds, "crashes"
         is_down = any(begin <= queue.now < end for begin, end in outages)
-        return seconds, "fails" if is_down or kind == "poison" else "succeeds"
+        return seconds, failure if is_down or kind == "poison" else "succeeds"
 
-    queue = SimulatedQueue(handle, seed=seed, workers=dice.randint(1, 3), concurrency=dice.choice([1, 4, 10]))
+    queue = SimulatedQueue(
+        handle,
+        seed=seed,
+        workers=dice.randint(1, 3),
+        concurrency=dice.choice([1, 4, 10]),
+        sees_all_partitions=seed % 5 > 0,
+    )
     while queue.submitted < len(kinds):
         queue.submit(dice.choice([1, 1, 5, 20]), at=dice.uniform(0, 120))
     for _ in range(dice.randint(0, 5)):

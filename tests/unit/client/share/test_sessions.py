@@ -337,6 +337,28 @@ async def test_an_outage_of_the_registry_costs_no_delivery() -> None:
     assert brokers.acks == [(0, AckType.ACCEPT)]
 
 
+async def test_a_stop_does_not_wait_for_the_requests_of_the_start() -> None:
+    brokers = ShareBrokers(1)
+    asked = asyncio.Event()
+    answered = asyncio.Event()
+
+    async def delay(node: int, request: Any) -> Any:
+        asked.set()
+        await answered.wait()
+        return brokers._hide_configs(node, request)
+
+    async with brokers, brokers.consumer() as consumer:
+        brokers.handlers[ApiKey.DESCRIBE_CONFIGS] = delay
+        working = asyncio.create_task(consumer.run(lambda _: asyncio.sleep(0)))
+        await asked.wait()
+        consumer.stop()
+        done, _ = await asyncio.wait([working], timeout=5)
+        answered.set()
+        await working
+    assert done
+    assert not brokers.acquired
+
+
 async def test_a_plain_function_ends_the_worker_and_accepts_nothing() -> None:
     brokers = ShareBrokers(10)
     handler: Any = repr
