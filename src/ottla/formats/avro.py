@@ -27,8 +27,9 @@ from ottla.formats.values.avro_values import value_preparer
 
 
 class AvroSerializer(SchemaSerializer):
-    """For ``Producer(value_serializer=...)``. ``schema`` is a class, a text or the ``Path`` of a file; without it, the
-    newest of the subject is used. ``registry`` may be its address. ``SerializerOptions`` has the other arguments.
+    """For ``Producer(value_serializer=...)``. ``schema`` is a class, a union of classes, a text or the ``Path`` of a
+    file; without it, the newest of the subject is used. ``registry`` may be its address. ``SerializerOptions`` has the
+    other arguments.
 
     ``length_prefixed_bytes`` writes the schema ``"bytes"`` as Ottla 0.4.0 and earlier did.
     """

@@ -13,6 +13,7 @@ from msgspec import NODEFAULT, Struct, inspect
 
 from ottla.formats.avro_schema import MISSING, NAME, AvroError, all_types, fits, parse_avro, print_avro
 from ottla.formats.python_values import model_values
+from ottla.formats.registry.class_unions import untagged_classes
 from ottla.model.models import is_model
 
 _SIMPLE: Final[Mapping[type, Any]] = {
@@ -43,8 +44,10 @@ class _Field(Struct, frozen=True):
 
 
 def avro_schema_of(kind: Any, *, namespace: str = "") -> str:
-    """Return the schema of a class, or of any type that ``msgspec`` knows. Raises ``AvroError``."""
-    tree = _Deriving().schema(_info(kind, ""), "")
+    """Return the schema of a class, a union of classes, or any type that ``msgspec`` knows. Raises ``AvroError``."""
+    deriving = _Deriving()
+    branches = [deriving.schema(_info(member, ""), f"/{member.__name__}") for member in untagged_classes(kind)]
+    tree = branches or deriving.schema(_info(kind, ""), "")
     if namespace and isinstance(tree, dict) and "name" in tree:
         tree["namespace"] = namespace
     schema = parse_avro(json.dumps(tree), check_names=False)

@@ -9,6 +9,7 @@ from ottla.formats.contracts.enforcement import with_read_rules
 from ottla.formats.framing import Headers, Part
 from ottla.formats.python_values import object_maker, read_model
 from ottla.formats.registry.cache import SchemaCache
+from ottla.formats.registry.class_unions import classes_read_by_name, json_union_reader, record_union_reader
 from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, topic_subject
 from ottla.formats.values.json_numbers import decode_json, exceeds_double, json_decoder
@@ -19,7 +20,7 @@ Read = Callable[[bytes], Any]
 
 class SchemaDeserializer:
     """For ``Consumer(value_deserializer=...)``. Values are dictionaries, or objects of ``kind``: a ``msgspec.Struct``,
-    a dataclass, a pydantic model, or a class that `protoc` generated.
+    a dataclass, a pydantic model, a union of these, or a class that `protoc` generated.
 
     The first value with a schema waits for the registry, whose address ``registry`` may be.
 
@@ -69,8 +70,9 @@ def reader_of(schema: RegisteredSchema, message: Message = (), kind: Any = None,
 
     ``for_json`` keeps what Python's values would lose: which record of a union it is, and nanoseconds.
     """
+    classes = classes_read_by_name(kind)
     if schema.type == "JSON":
-        return _json_reader(kind)
+        return json_union_reader(classes, schema) if classes else _json_reader(kind)
     if schema.type == "PROTOBUF":
         from ottla.formats.protobuf import is_generated, protobuf_reader  # noqa: PLC0415 - only where it is used
 
@@ -85,6 +87,8 @@ def reader_of(schema: RegisteredSchema, message: Message = (), kind: Any = None,
         raise ValueError(f"schema {schema.label} is of type {schema.type}, which is neither AVRO, JSON nor PROTOBUF")
     if kind is None:
         return read
+    if classes:
+        return record_union_reader(classes, schema, message, read)
     make = object_maker(kind)
     return lambda payload: make(read(payload))
 

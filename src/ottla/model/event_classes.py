@@ -6,7 +6,7 @@ single class too, so that stored events stay readable when the union grows. ``Ev
 """
 
 import dataclasses
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from types import UnionType
 from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin
 
@@ -46,6 +46,36 @@ def upgrades_of(kind: Any) -> dict[str, Upgrade | None]:
     return upgrades
 
 
+class StoredForm(Struct, frozen=True, kw_only=True):
+    """How the events that are stored under one name become objects of a class."""
+
+    kind: Any
+    steps: list[Upgrade]
+    is_current: bool
+    """True if they need neither a new name nor new fields."""
+
+    def upgrade(self, fields: dict[str, Any]) -> dict[str, Any]:
+        """Return the fields for the class. Raises ``TypeError``, and what an upgrade raises."""
+        for step in self.steps:
+            fields = step(fields)
+            if not isinstance(fields, dict):
+                raise TypeError(f"an upgrade to {self.kind.__name__} must return a dict, not {type(fields).__name__}")
+        return fields
+
+
+def stored_forms(names: Mapping[Any, str]) -> dict[str, StoredForm]:
+    """Return the form of each present or former name, given the present name of each class. Raises ``TypeError``."""
+    forms: dict[str, StoredForm] = {}
+    for kind, name in names.items():
+        upgrades = upgrades_of(kind)
+        for stored_name in (name, *sorted(upgrades.keys() - {name})):
+            if stored_name in forms:
+                raise TypeError(f"two classes have the same name, or are upgraded from it: {stored_name}")
+            steps = [step for source in dict.fromkeys((stored_name, name)) if (step := upgrades.get(source))]
+            forms[stored_name] = StoredForm(kind=kind, steps=steps, is_current=stored_name == name and not steps)
+    return forms
+
+
 class _Typed(Struct):
     type: str | None = None
 
@@ -63,20 +93,14 @@ class EventClasses:
         decoder_of: Callable[[Any], Callable[[bytes], Any]] = json_decoder_of,
     ) -> None:
         self._encode = encode
-        self._names = {kind: _name_of(kind) for kind in classes}
+        self._names = {kind: type_name_of(kind) for kind in classes}
         self._decode_fields = decoder_of(dict[str, Any])
         self._type_decoder = msgspec.json.Decoder(_Typed)
         self._fields_decoder = msgspec.json.Decoder(dict[str, msgspec.Raw])
         self._decoders: dict[str, Callable[[bytes], Any]] = {}
-        for kind, name in self._names.items():
-            decode = self._model_decoder(kind) if is_model(kind) else decoder_of(kind)
-            upgrades = upgrades_of(kind)
-            for stored_name in (name, *sorted(upgrades.keys() - {name})):
-                if stored_name in self._decoders:
-                    raise TypeError(f"two classes have the same name, or are upgraded from it: {stored_name}")
-                steps = [step for source in dict.fromkeys((stored_name, name)) if (step := upgrades.get(source))]
-                is_current = stored_name == name and not steps
-                self._decoders[stored_name] = decode if is_current else self._upgrading(name, steps, decode)
+        for stored_name, form in stored_forms(self._names).items():
+            decode = self._model_decoder(form.kind) if is_model(form.kind) else decoder_of(form.kind)
+            self._decoders[stored_name] = decode if form.is_current else self._upgrading(form, decode)
 
     def serialize(self, event: Any) -> bytes:
         """Return an event as JSON. Raises ``TypeError`` if it is of another class."""
@@ -85,9 +109,14 @@ class EventClasses:
             raise TypeError(f"{type(event).__name__} is not one of the event classes: {self._listed()}")
         return msgspec.json.encode({"type": name, **self._fields_decoder.decode(self._encode(event))})
 
-    def deserialize(self, data: bytes) -> Any:
-        """Return the event in a JSON object. Raises ``ValueError`` and ``msgspec.DecodeError``."""
+    def deserialize(self, data: bytes, default_name: str | None = None) -> Any:
+        """Return the event in a JSON object; without ``type``, as the class of ``default_name`` if there is one.
+
+        Raises ``ValueError`` and ``msgspec.DecodeError``.
+        """
         name = self._type_decoder.decode(data).type
+        if name is None and default_name in self._decoders:
+            name = default_name
         if name is None:
             # The serde of a single class writes no type.
             if len(self._names) > 1:
@@ -101,15 +130,11 @@ class EventClasses:
     def _listed(self) -> str:
         return ", ".join(self._names.values())
 
-    def _upgrading(self, name: str, steps: list[Upgrade], decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
+    def _upgrading(self, form: StoredForm, decode: Callable[[bytes], Any]) -> Callable[[bytes], Any]:
         def upgrade(data: bytes) -> Any:
             fields = self._decode_fields(data)
             fields.pop("type", None)
-            for step in steps:
-                fields = step(fields)
-                if not isinstance(fields, dict):
-                    raise TypeError(f"an upgrade to {name} must return a dict, not {type(fields).__name__}")
-            return decode(self._encode(fields | {"type": name}))
+            return decode(self._encode(form.upgrade(fields) | {"type": self._names[form.kind]}))
 
         return upgrade
 
@@ -142,7 +167,7 @@ def members_of(events: Any) -> list[Any]:
     return [events]
 
 
-def _name_of(kind: Any) -> str:
+def type_name_of(kind: Any) -> str:
     """Return the value of ``type`` for a class: its name, the tag of a struct, or a model's own literal."""
     if not is_event_class(kind):
         raise TypeError(f"{kind!r} is not an event class: use dataclasses, msgspec structs or pydantic models")

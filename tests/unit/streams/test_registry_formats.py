@@ -6,6 +6,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
+import pydantic
 import pytest
 
 from harness.memory_registry import MemoryRegistry
@@ -21,6 +22,17 @@ PROTO = 'syntax = "proto3"; message Order { string item = 1; int64 amount = 2; }
 class Order:
     item: str
     amount: int
+
+
+@dataclass
+class Refund:
+    item: str
+    amount: int
+
+
+class Gift(pydantic.BaseModel):
+    item: str
+    amount: int = 1
 
 
 @pytest.fixture
@@ -46,6 +58,21 @@ def test_values_pass_through_a_repartition_and_a_store_without_touching_the_subj
     assert [read(value) for _, value in driver.read("sums")] == [{"item": "tea", "amount": total} for total in (2, 5)]
     internal, output = sorted(registry.subjects)
     assert (internal[:14], output) == ("ottla-streams-", "sums-value")
+
+
+@pytest.mark.parametrize("form", [Avro, JsonSchema])
+def test_the_classes_of_a_union_pass_through_a_repartition_and_a_store(registry: Any, form: Callable[..., Any]) -> None:
+    app = App("shop", "127.0.0.1:1")
+    events = app.stream("events", value=form(Order | Refund | Gift, registry=registry))
+    grouped = events.group_by(lambda event: event.item, key=str, name="items")
+    grouped.reduce(lambda first, _: first, name="firsts").to_stream().to("firsts")
+    driver = TestDriver(app)
+    firsts = [Order("tea", 1), Refund("rice", 1), Gift(item="salt")]
+    for event in (*firsts, Order("rice", 2), Order("salt", 2)):
+        driver.send("events", event)
+        driver.restart()
+    read = SchemaDeserializer(registry, Order | Refund | Gift)
+    assert [read(value) for _, value in driver.read("firsts")] == [*firsts, *firsts[1:]]
 
 
 def test_without_a_class_values_are_dictionaries_and_stored_with_the_inputs_schema(registry: Any) -> None:

@@ -146,7 +146,7 @@ class EventCodec:
         if loaded_as is not written_as and is_event_class(written_as) and is_event_class(loaded_as):
             raise TypeError(
                 f"the event at index {index} is of class {written_as.__name__}, but would be loaded as "
-                f"{loaded_as.__name__}: give serializer and deserializer a union of msgspec structs with tag=True"
+                f"{loaded_as.__name__}: give serializer and deserializer the union of all event classes"
             )
         # A deserializer of the application's may return another kind of object than its serializer takes.
         if loaded_as is written_as and (change := find_change(event, loaded, converts=not self._has_classes)):

@@ -6,6 +6,8 @@ from typing import Any, Final, Union, get_args, get_origin, is_typeddict
 
 from msgspec import NODEFAULT, inspect
 
+from ottla.model.event_classes import members_of
+
 _UNTYPED: Final = (Any, dict, list, dict[str, Any], list[Any])
 _SCALAR_TYPES: Final[dict[type, type]] = {
     str: inspect.StrType,
@@ -38,7 +40,7 @@ def is_stable(kind: Any) -> bool:
 
     That is not certain if reading runs the application's code, or fills in defaults that do not fit their fields.
     """
-    return _is_stable(inspect.type_info(kind), set())
+    return all(_is_stable(inspect.type_info(member), set()) for member in members_of(kind))
 
 
 def _is_stable(info: inspect.Type, seen: set[type]) -> bool:
