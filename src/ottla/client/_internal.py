@@ -32,7 +32,7 @@ _MODULES: Final = {
     "ottla.client._consumer.consumer": ("begin_ranges", "expire_metadata", "set_idle", "topic_id_of"),
     "ottla.client._consumer.decode": ("Fetched", "iter_batches"),
     "ottla.client._consumer.ranges": ("RangeRead",),
-    "ottla.client._consumer.skipped": ("skipped_offsets", "take_skipped_ranges", "watch_fetches"),
+    "ottla.client._consumer.skipped": ("reads_committed", "skipped_offsets", "take_skipped_ranges", "watch_fetches"),
     "ottla.client._dead_letters.letters": ("DeadLetterId",),
     "ottla.client._dead_letters.topics": ("progress_group",),
     "ottla.client._delays.watch": ("keep_delivering",),
@@ -71,7 +71,7 @@ if TYPE_CHECKING:
     from ottla.client._consumer.consumer import begin_ranges, expire_metadata, set_idle, topic_id_of
     from ottla.client._consumer.decode import Fetched, iter_batches
     from ottla.client._consumer.ranges import RangeRead
-    from ottla.client._consumer.skipped import skipped_offsets, take_skipped_ranges, watch_fetches
+    from ottla.client._consumer.skipped import reads_committed, skipped_offsets, take_skipped_ranges, watch_fetches
     from ottla.client._dead_letters.letters import DeadLetterId
     from ottla.client._dead_letters.topics import progress_group
     from ottla.client._delays.watch import keep_delivering

@@ -134,7 +134,7 @@ class ConsumeOptions(Struct, frozen=True, kw_only=True):
     "--isolation",
     type=click.Choice(["read_uncommitted", "read_committed"]),
     help="Isolation level: whether to show records of open and aborted transactions.  [default: read_uncommitted; "
-    "read_committed with -f json, with --latest or from a key index]",
+    "read_committed with -f json, with --latest, from a key index, and from an event store's first transaction on]",
 )
 @click.option(
     "--schema/--no-schema",
@@ -290,13 +290,13 @@ async def _consume(connection: Connection, shown: "PrintOptions", options: Consu
 
 async def _scan(connection: Connection, output: "RecordOutput", options: ConsumeOptions) -> None:
     from ottla.cli.records.aborted import AbortWarning, note_open_transactions
-    from ottla.client._internal import watch_fetches
+    from ottla.client._internal import reads_committed, watch_fetches
 
     # JSON is the format for copies, and `ottla produce` cannot tell that a record was aborted.
-    isolation = options.isolation or ("read_committed" if options.latest or options.is_json else "read_uncommitted")
+    isolation = options.isolation or ("read_committed" if options.latest or options.is_json else None)
     async with _consumer(connection, options, isolation) as consumer:
-        if isolation == "read_uncommitted" and not sys.stdout.isatty():
-            watch_fetches(consumer, AbortWarning())
+        if isolation != "read_committed" and not sys.stdout.isatty():
+            watch_fetches(consumer, AbortWarning(consumer))
         if options.is_json and options.isolation is None and options.end == Position(kind="end"):
             await note_open_transactions(connection, await consumer.partitions())
         if options.group is None:
@@ -305,7 +305,9 @@ async def _scan(connection: Connection, output: "RecordOutput", options: Consume
         else:
             targets = await _targets(consumer, options)
         output.progress.total = _expected(consumer, options, targets)
-        await _RecordPrinter(consumer, output, options, targets).run()
+        await _RecordPrinter(consumer, output, options, targets).run(may_switch=isolation is None)
+        if isolation is None and reads_committed(consumer) and options.end == Position(kind="end"):
+            await note_open_transactions(connection, await consumer.partitions())
 
 
 async def _look_up(connection: Connection, output: "RecordOutput", options: ConsumeOptions, key: bytes) -> bool:
@@ -338,7 +340,7 @@ async def _look_up(connection: Connection, output: "RecordOutput", options: Cons
     return any(map(indexed.occurs_in, ranges))
 
 
-def _consumer(connection: Connection, options: ConsumeOptions, isolation: str) -> "Consumer":
+def _consumer(connection: Connection, options: ConsumeOptions, isolation: str | None) -> "Consumer":
     arguments: dict[str, Any] = {
         "topics": list(options.topics),
         "auto_offset_reset": "latest" if options.begin.kind == "end" else "earliest",
@@ -445,10 +447,12 @@ class _RecordPrinter:
         self._targets = targets
         self._grouped = options.group is not None
 
-    async def run(self) -> None:
+    async def run(self, *, may_switch: bool = False) -> None:
+        """``may_switch``: the consumer has no isolation level, and can switch to ``read_committed`` at any time."""
         import asyncio
 
         from ottla.cli.output.pipe import check_reader
+        from ottla.client._internal import reads_committed
 
         if self._targets == {}:
             return
@@ -468,9 +472,18 @@ class _RecordPrinter:
                 break
             flush()
             check_reader()
+            if may_switch and reads_committed(self._consumer):
+                may_switch = False
+                await self._end_before_open_transactions()
             if self._output.is_full or self._reached(late=loop.time() >= deadline):
                 return
             await asyncio.sleep(0)
+
+    async def _end_before_open_transactions(self) -> None:
+        """Lower the end offsets, which the consumer may never reach now that it reads only committed records."""
+        if self._targets is not None:
+            stable = await self._consumer.end_offsets()
+            self._targets = {key: min(end, stable.get(key, end)) for key, end in self._targets.items()}
 
     async def _take(self, batch: "RecordBatch") -> int:
         """Print records of the batch. Return the number of records read, including filtered ones."""

@@ -4,8 +4,8 @@ from collections.abc import Collection
 
 from ottla.cli.connection import Connection
 from ottla.cli.output.printing import say
-from ottla.client import KafkaError
-from ottla.client._internal import Fetched
+from ottla.client import Consumer, KafkaError
+from ottla.client._internal import Fetched, reads_committed
 from ottla.model import TopicPartition
 from ottla.operations.findings import shown_names
 from ottla.records.batch import iter_headers
@@ -15,11 +15,12 @@ from ottla.records.control import read_end_transaction
 class AbortWarning:
     """Warns once, at the first abort marker that a consumer with ``read_uncommitted`` gets."""
 
-    def __init__(self) -> None:
+    def __init__(self, consumer: Consumer) -> None:
+        self._consumer = consumer
         self._has_warned = False
 
     def __call__(self, fetched: Fetched) -> None:
-        if self._has_warned:
+        if self._has_warned or reads_committed(self._consumer):
             return
         for position, header in iter_headers(fetched.data, partial_tail=True):
             if not header.is_control or header.base_offset < fetched.offset:

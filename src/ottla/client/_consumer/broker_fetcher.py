@@ -15,10 +15,10 @@ from typing import TYPE_CHECKING, Final
 from msgspec import Struct
 
 from ottla.client._cluster.retry import is_retriable, request_backoff
-from ottla.client._consumer.atomic_appends import AtomicAppends
 from ottla.client._consumer.fetch_session import SESSION_LOST, TOPIC_ID_VERSION, FetchPosition, FetchSession
 from ottla.client._consumer.positions import Reading
 from ottla.client._errors import error_of
+from ottla.keys.atomic_appends import AtomicAppends
 from ottla.model import Uuid
 from ottla.net.peer import Peer
 from ottla.runtime.futures import coalesced, wait_for

@@ -18,6 +18,11 @@ def watch_fetches(consumer: Consumer[Any, Any], on_fetched: Callable[[Fetched], 
     consumer._delivered.on_fetched = on_fetched  # noqa: SLF001 - not public
 
 
+def reads_committed(consumer: Consumer[Any, Any]) -> bool:
+    """Return True if a consumer skips aborted records, which one without an ``isolation_level`` may begin to do."""
+    return consumer._fetcher.settings.read_committed  # noqa: SLF001 - not public
+
+
 def take_skipped_ranges(consumer: Consumer[Any, Any], partition: TopicPartition, position: int) -> list[range]:
     """Return and forget the ranges below a position that were skipped since the partition's last seek."""
     reading = consumer._fetcher.readings.get(partition)  # noqa: SLF001 - not public

@@ -21,7 +21,8 @@ class ShareGroupConfig(Struct, frozen=True, kw_only=True):
     initialize_retry_interval_ms: int
     auto_offset_reset: str
     """``latest``, ``earliest``, or ``by_duration:`` and an ISO 8601 duration."""
-    read_committed: bool
+    read_committed: bool | None
+    """None is False until the first transaction of an event store in a partition, and then True."""
     delivery_count_limit: int
     record_locks_max: int
     lock_duration_ms: int
@@ -39,6 +40,7 @@ class ShareGroupConfig(Struct, frozen=True, kw_only=True):
         """Read the settings of a group from the broker's settings and the group's own."""
         of_broker = partial(broker_value, broker)
         of_group = partial(group_value, broker, overrides)
+        has_isolation = "share.isolation.level" in overrides
         return cls(
             session_timeout_ms=of_group("share.session.timeout.ms"),
             heartbeat_interval_ms=of_group("share.heartbeat.interval.ms"),
@@ -46,7 +48,7 @@ class ShareGroupConfig(Struct, frozen=True, kw_only=True):
             size_max=of_broker("group.share.max.size"),
             initialize_retry_interval_ms=of_broker("group.share.initialize.retry.interval.ms"),
             auto_offset_reset=of_group("share.auto.offset.reset"),
-            read_committed=of_group("share.isolation.level") == "read_committed",
+            read_committed=of_group("share.isolation.level") == "read_committed" if has_isolation else None,
             delivery_count_limit=of_group("share.delivery.count.limit"),
             record_locks_max=of_group("share.partition.max.record.locks"),
             lock_duration_ms=of_group("share.record.lock.duration.ms"),

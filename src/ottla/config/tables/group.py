@@ -29,7 +29,8 @@ share.heartbeat.interval.ms | int | 5000 | medium | cluster-wide | 1.. | active
     Heartbeat interval for members of the share group.
 share.isolation.level | string
 | read_uncommitted | medium | cluster-wide | one read_committed read_uncommitted | active
-    Whether a share group sees records of open and aborted transactions.
+    Whether a share group sees records of open and aborted transactions. If this is not set, a group reads a partition
+    as read_committed from the first transaction of an event store on.
 share.partition.max.record.locks | int | 2000 | medium | cluster-wide | 100.. | active
     Maximum number of record locks per partition.
 share.record.lock.duration.ms | int | 30000 | medium | cluster-wide | 1000.. | active

@@ -5,7 +5,7 @@ read returns, so the last remote read is kept until the group has passed it.
 """
 
 from bisect import bisect_left, bisect_right
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from itertools import islice
 from operator import attrgetter
 from typing import Final, NamedTuple, TypeAlias
@@ -14,9 +14,11 @@ from ottla.broker.logs.missing_bucket import RemoteReadRefusals
 from ottla.broker.replicas.fetch import ReadRemote
 from ottla.broker.replicas.isolation import LAST_STABLE, Isolation
 from ottla.broker.replicas.partition import Partition
+from ottla.keys.atomic_appends import AtomicAppends
 from ottla.records.batch import BatchHeader, iter_headers
 from ottla.shares.delivery.batches import AbortedTransactions, BatchCursor
 from ottla.storage.segments.file_region import FileRegion
+from ottla.storage.segments.segment import Segment
 from ottla.wire.codec import Gathered
 
 REMOTE_READ_BYTES: Final = 1024 * 1024
@@ -49,9 +51,22 @@ class LogReader:
         self._download: _Download | None = None
         self._aborted = AbortedTransactions()
         self._aborted_known = range(0)
+        self._atomic_appends = AtomicAppends()
+        self.has_met_atomic_append = False
 
-    def read(self, offset: int, max_bytes: int, isolation: Isolation, *, at_least_one: bool) -> Batches | None:
-        """Return the batches from ``offset`` on, or None. The end of a download wakes the partition's fetches."""
+    def read(
+        self,
+        offset: int,
+        max_bytes: int,
+        isolation: Isolation,
+        *,
+        at_least_one: bool,
+        stops_at_atomic_append: bool = False,
+    ) -> Batches | None:
+        """Return the batches from ``offset`` on, or None. The end of a download wakes the partition's fetches.
+
+        With ``stops_at_atomic_append``, the cursor ends before an event store's transaction.
+        """
         log = self._partition.log
         if offset < log.local_start_offset:
             return self._read_remote(offset, max_bytes, isolation, at_least_one)
@@ -61,8 +76,11 @@ class LogReader:
             return None
         segment = log.segments[bisect_left(log.segments, region.base_offset, key=attrgetter("base_offset"))]
         is_aborted = self._is_aborted if isolation is LAST_STABLE else None
+        headers = segment.headers(region.position)
+        if stops_at_atomic_append and log.config.key_index:
+            headers = self._until_atomic_append(segment, headers)
         return Batches(
-            BatchCursor(segment.headers(region.position), region.position + len(region), is_aborted),
+            BatchCursor(headers, region.position + len(region), is_aborted),
             lambda start, end: FileRegion(segment.handle, start, end - start, segment.base_offset),
         )
 
@@ -72,6 +90,16 @@ class LogReader:
             return enough
         region = self._partition.read(offset, enough, isolation=isolation, at_least_one=True)
         return 0 if region is None else len(region)
+
+    def _until_atomic_append(
+        self, segment: Segment, headers: Iterator[tuple[int, BatchHeader]]
+    ) -> Iterator[tuple[int, BatchHeader]]:
+        appends = self._atomic_appends
+        for position, header in headers:
+            if appends.may_be_one(header) and appends.are_in(segment.read(position, header.size)):
+                self.has_met_atomic_append = True
+                return
+            yield position, header
 
     def _is_aborted(self, header: BatchHeader) -> bool:
         offset = header.base_offset

@@ -141,7 +141,11 @@ class SharePartition:
         offset, ledger = self._next_offset(), self.stored.ledger
         if offset is None or ledger is None:
             return None
-        batches = self._reader.read(offset, max_bytes, self._isolation, at_least_one=demand.is_first)
+        isolation = self._isolation
+        may_switch = self._config.read_committed is None and isolation is HIGH_WATERMARK
+        batches = self._reader.read(
+            offset, max_bytes, isolation, at_least_one=demand.is_first, stops_at_atomic_append=may_switch
+        )
         if batches is None:
             return None
         try:
@@ -150,6 +154,7 @@ class SharePartition:
             raise self.partition.log.fail_read(error) from error
         if selection.skipped:
             self.stored.store()
+        if selection.skipped or self._isolation is not isolation:
             # Records may follow. Other requests get their turn first, because an aborted transaction can be long.
             self._turn.loop.call_soon(self.on_changed)
         if not selection.acquired:
@@ -229,7 +234,10 @@ class SharePartition:
 
     @property
     def _isolation(self) -> Isolation:
-        return LAST_STABLE if self._config.read_committed else HIGH_WATERMARK
+        read_committed = self._config.read_committed
+        if read_committed is None:
+            read_committed = self._reader.has_met_atomic_append
+        return LAST_STABLE if read_committed else HIGH_WATERMARK
 
     @property
     def _end_offset(self) -> int:

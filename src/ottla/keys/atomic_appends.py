@@ -1,4 +1,4 @@
-"""Recognizes an event store's transactions, which a consumer without an ``isolation_level`` reads only if committed.
+"""Recognizes an event store's transactions, which a reader without an isolation level gets only if committed.
 
 Kafka's default would hand a projection the events of an aborted append. See docs/design/storage.md#several-keys.
 """
@@ -6,8 +6,15 @@ Kafka's default would hand a projection the events of an aborted append. See doc
 from struct import Struct as Packer
 from typing import Final
 
-from ottla.client._consumer.decode import DECOMPRESSED_BYTES_MAX
-from ottla.records.batch import BATCH_OVERHEAD, CONTROL_FLAG, LENGTH_OVERHEAD, MAGIC, TRANSACTIONAL_FLAG, read_header
+from ottla.records.batch import (
+    BATCH_OVERHEAD,
+    CONTROL_FLAG,
+    LENGTH_OVERHEAD,
+    MAGIC,
+    TRANSACTIONAL_FLAG,
+    BatchHeader,
+    read_header,
+)
 from ottla.records.errors import CorruptRecord
 from ottla.records.reader import read_body, records_of
 from ottla.wire.conditions import ATOMIC_HEADER
@@ -41,10 +48,14 @@ class AtomicAppends:
             position = end
         return False
 
+    def may_be_one(self, header: BatchHeader) -> bool:
+        """Return False for a batch that need not be read."""
+        return header.is_transactional and not header.is_control and header.producer_id not in self._other_producers
+
     def _is_atomic(self, batch: bytes | memoryview) -> bool:
         try:
             header = read_header(batch)
-            first = next(iter(records_of(header, read_body(batch, header, limit=DECOMPRESSED_BYTES_MAX))), None)
+            first = next(iter(records_of(header, read_body(batch, header))), None)
         except CorruptRecord:
             return False
         if first is None:
