@@ -72,7 +72,6 @@ if TYPE_CHECKING:
     from ottla.client._history.event_store import EventStore
     from ottla.client._history.events import Append, History, LoadedState, NewEvent, RecordedEvent
     from ottla.client._history.reader import KeyPage
-    from ottla.client._history.version import Version
     from ottla.client._producer.accumulator import Delivery, Receipt, RecordMetadata
     from ottla.client._producer.conditions import EXPECTED_OFFSET
     from ottla.client._producer.partitioner import Partitioner, PartitionFunction
@@ -184,7 +183,6 @@ __all__ = [
     "UnknownTopicError",
     "UnsupportedError",
     "UserData",
-    "Version",
     "murmur2",
     "parse_bootstrap",
     "upgrade_from",
@@ -251,7 +249,6 @@ _MODULES: Final = {
     "ottla.client._group.assignment": ("RebalanceListener",),
     "ottla.client._history.event_store": ("EventStore",),
     "ottla.client._history.events": ("Append", "History", "LoadedState", "NewEvent", "RecordedEvent"),
-    "ottla.client._history.version": ("Version",),
     "ottla.model.event_classes": ("upgrade_from",),
     "ottla.client._history.reader": ("KeyPage",),
     "ottla.client._producer.conditions": ("EXPECTED_OFFSET",),

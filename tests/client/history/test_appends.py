@@ -1,7 +1,9 @@
 """Event ids and appends to several keys, against a broker. Of two partitions, `ann` and `bob` are in different ones."""
 
+import asyncio
 import subprocess
 import sys
+import threading
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
@@ -9,6 +11,7 @@ from uuid import UUID
 
 import pytest
 
+from harness.clusters import ottla_command
 from harness.proxy import Proxy
 from ottla import client
 from ottla.client import (
@@ -19,7 +22,8 @@ from ottla.client import (
     OutcomeUnknownError,
     murmur2,
 )
-from ottla.client.sync import Consumer, EventStore, Producer
+from ottla.client._history import appender
+from ottla.client.sync import Consumer, EventStore, Producer, ShareConsumer
 from ottla.testing import KafkaBroker
 from ottla.wire.apis import ApiKey
 
@@ -39,7 +43,7 @@ sys.exit(1)
 """
 
 
-def transfer(expected: tuple[int, int], event_id: str | None = None) -> list[Append[bytes]]:
+def transfer(expected: tuple[int | str, int | str], event_id: str | None = None) -> list[Append[bytes]]:
     return [
         Append(BOB, [NewEvent(b"in", event_id)], expected[1]),
         Append(ANN, [NewEvent(b"out", event_id)], expected[0]),
@@ -52,12 +56,12 @@ def test_events_have_metadata(bootstrap: str, indexed_topic: Callable[..., str],
     with EventStore(bootstrap, topic) as store, Producer(bootstrap) as producer:
         producer.send(topic, b"plain", key=b"k", timestamp_ms=7)
         events = [b"bare", NewEvent(b"traced", headers={"trace": b"t"})]
-        version = store.append("k", events, expected=store.load("k").version)
+        version = store.append("k", events, expected=store.load("k").version_id)
         plain, bare, traced = store.load("k").recorded
     assert (plain.event, plain.id, plain.timestamp == 7) == (b"plain", None, time_type == "CreateTime")
     assert UUID(bare.id) != UUID(traced.id)
     assert (bare.headers, traced.headers) == ((), (("trace", b"t"),))
-    assert traced.version.text == version.text
+    assert (traced.version, traced.version_id) == (2, version)
 
 
 def test_only_the_same_ids_repeat_an_append(bootstrap: str, topic: str) -> None:
@@ -91,13 +95,13 @@ def test_racing_repetitions_are_written_once(
     def repeat(_: int) -> tuple[str, ...]:
         while True:
             try:
-                return tuple(version.text for version in store.append_many(transfer((-1, -1), "t")))
+                return tuple(store.append_many(transfer(("-1", "-1"), "t")))
             except ConflictError:
                 continue  # The winner's transaction is still open.
 
     with EventStore(bootstrap, indexed_topic(partitions)) as store, ThreadPoolExecutor(4) as pool:
         [versions] = set(pool.map(repeat, range(4)))
-        assert versions == (store.load(BOB).version.text, store.load(ANN).version.text)
+        assert versions == (store.load(BOB).version_id, store.load(ANN).version_id)
         assert store.load(ANN).events + store.load(BOB).events == [b"out", b"in"]
 
 
@@ -127,8 +131,8 @@ def test_a_lost_answer_to_the_commit_is_no_failure(
 
     monkeypatch.setattr(client.Producer, "commit_transaction", commit_unanswered)
     with EventStore(bootstrap, indexed_topic(2)) as store:
-        versions = store.append_many(transfer((-1, -1)))
-        assert [version.text for version in versions] == [store.load(key).version.text for key in (BOB, ANN)]
+        versions = store.append_many(transfer(("-1", "-1")))
+        assert versions == [store.load(key).version_id for key in (BOB, ANN)]
         assert store.load(ANN).events == [b"out"]
 
 
@@ -170,11 +174,62 @@ def test_a_killed_writer_frees_its_keys_and_no_default_consumer_gets_its_events(
             assert (values.count(b"aborted"), len(values)) == (aborted, 4 + aborted)
 
 
+def test_share_groups_and_the_command_get_no_open_or_aborted_append(
+    bootstrap: str, indexed_topic: Callable[..., str], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    topic = indexed_topic(2)
+    commit = client.Producer.commit_transaction
+    is_written = threading.Event()
+    may_fail = threading.Event()
+
+    async def fail(_: client.Producer) -> None:
+        is_written.set()
+        await asyncio.to_thread(may_fail.wait)
+        raise ValueError("no commit")
+
+    def consume(*options: str) -> tuple[list[bytes], bytes]:
+        command = [*ottla_command(), "consume", topic, "--exit", "-b", bootstrap, *options]
+        done = subprocess.run(command, capture_output=True, check=True, timeout=100)
+        return sorted(done.stdout.split()), done.stderr
+
+    monkeypatch.setattr(appender, "TRANSACTION_TIMEOUT_MS", 600_000)
+    monkeypatch.setattr(client.Producer, "commit_transaction", fail)
+    with (
+        EventStore(bootstrap, topic) as store,
+        ThreadPoolExecutor(1) as pool,
+        share_consumer(bootstrap, topic, "live") as live,
+    ):
+        ann, bob = (store.append(key, [b"first"], expected=-1) for key in (ANN, BOB))
+        failing = pool.submit(store.append_many, [Append(ANN, [b"aborted"], ann), Append(BOB, [b"aborted"], bob)])
+        try:
+            assert is_written.wait(60)
+            assert [record.value for record in read(live, 2)] == [b"first"] * 2
+            values, notes = consume()
+            assert values == [b"first"] * 2
+            assert b"ends before an open transaction" in notes
+            assert not live.get_many(9, 0.2)
+        finally:
+            may_fail.set()
+        assert isinstance(failing.exception(), ValueError)
+        monkeypatch.setattr(client.Producer, "commit_transaction", commit)
+        store.append_many(transfer((store.load(ANN).version, store.load(BOB).version)))
+        assert sorted(record.value for record in read(live, 2)) == [b"in", b"out"]
+    committed = [b"first", b"first", b"in", b"out"]
+    everything = [b"aborted", b"aborted", *committed]
+    assert consume() == (committed, b"")
+    assert consume("--isolation", "read_uncommitted")[0] == everything
+    for config, expected in (({}, committed), ({"share.isolation.level": "read_uncommitted"}, everything)):
+        with share_consumer(bootstrap, topic, f"late-{len(config)}", config) as late:
+            assert sorted(record.value for record in read(late, len(expected))) == expected
+
+
 def test_other_transactions_leave_a_default_consumer_as_it_is(bootstrap: str, topic: str) -> None:
     with Producer(bootstrap, transactional_id=topic) as producer, producer.transaction():
         producer.send(topic, b"open", headers={"other": b""})
         with Consumer(bootstrap, topics=[topic], auto_offset_reset="earliest") as consumer:
             assert read(consumer, 1)[0].value == b"open"
+        with share_consumer(bootstrap, topic, "other") as member:
+            assert read(member, 1)[0].value == b"open"
 
 
 def test_a_transaction_that_times_out_is_repeated(
@@ -201,7 +256,12 @@ def test_a_transaction_that_times_out_is_repeated(
         assert store.load(ANN).events == [b"out"]
 
 
-def read(consumer: Consumer, count: int) -> list[Any]:
+def share_consumer(bootstrap: str, topic: str, name: str, config: dict[str, str] | None = None) -> ShareConsumer:
+    config = {"share.auto.offset.reset": "earliest", **(config or {})}
+    return ShareConsumer(bootstrap, group=f"{topic}-{name}", topics=[topic], group_config=config)
+
+
+def read(consumer: Consumer | ShareConsumer, count: int) -> list[Any]:
     records: list[Any] = []
     while len(records) < count:
         records += consumer.get_many(count, 60) or pytest.fail("no record")

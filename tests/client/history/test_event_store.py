@@ -1,27 +1,32 @@
 """The event store against a broker."""
 
+import marshal
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from typing import Any
 
+import msgspec
 import pytest
 from msgspec import Struct
 
 from harness.memory_registry import MemoryRegistry
 from harness.proxy import Proxy
 from ottla.client import (
+    Append,
     ConfigResource,
     ConflictError,
     History,
     IncompleteHistoryError,
+    LoadedState,
     OutcomeUnknownError,
+    RecordedEvent,
     RecordTooLargeError,
     TopicPartition,
     TopicRecreatedError,
     UnknownTopicError,
 )
-from ottla.client.sync import Admin, EventStore, Producer
+from ottla.client.sync import Admin, Consumer, EventStore, Producer
 from ottla.formats import LONG, AvroSerializer, JsonSerializer, SchemaDeserializer
 from ottla.wire.apis import ApiKey
 
@@ -92,13 +97,37 @@ def test_snapshots_empty_appends_and_tombstones(bootstrap: str, topic: str) -> N
             store.load("k", after=1)
 
 
-def test_a_plain_integer_works_with_one_warning(bootstrap: str, topic: str, caplog: pytest.LogCaptureFixture) -> None:
-    with EventStore(bootstrap, topic) as store:
-        version = store.append("k", [b"a"], expected=store.append("k", [b"a"], expected=-1))
-        store.load("k", after=version)
+def test_versions_are_plain_integers_and_ids_plain_text(bootstrap: str, topic: str) -> None:
+    """YAML and `marshal` refuse a subclass."""
+    with EventStore(bootstrap, topic, Deposited, state=int, fold=lambda total, event: total + event.amount) as store:
+        appended = store.append("k", [Deposited(1)], expected=-1)
+        [many, many_id] = store.append_many([Append("a", [Deposited(1)], -1), Append("b", [Deposited(1)], "-1")])
+        history = store.load("k")
+        loaded = store.load_state("k")
+        [recorded] = history.recorded
+        versions = [appended, store.append("k", [], expected=0), history.version, loaded.version, recorded.version]
+        assert marshal.loads(marshal.dumps([*versions, many, store.load("new").version])) == [0, 0, 0, 0, 0, 1, -1]
+        assert history.version_id == loaded.version_id == recorded.version_id != many_id == store.load("b").version_id
+        assert store.append("k", [], expected=history.version_id) == history.version_id
+    for value, kind in ((history, History[Deposited]), (recorded, RecordedEvent[Deposited]), (loaded, LoadedState)):
+        assert msgspec.json.decode(msgspec.json.encode(value), type=kind) == value
+
+
+def test_an_integer_warns_where_it_may_be_of_another_history(
+    bootstrap: str, topic: str, caplog: pytest.LogCaptureFixture
+) -> None:
+    with (
+        EventStore(bootstrap, topic) as store,
+        EventStore(bootstrap, topic) as other,
+        Producer(bootstrap) as producer,
+    ):
+        store.append("k", [b"a"], expected=store.append("k", [b"a"], expected=-1))
+        other.append("k", [b"a"], expected=store.load("k").version)
+        store.load("k", after=store.load("k").version_id)
         assert "plain integer" not in caplog.text
-        assert store.load("k", after=0).events == store.load("k", after=version - 1).events == [b"a"]
-    assert caplog.text.count("plain integer") == 1
+        assert store.load("k", after=1).events == store.load("k", after=1).events == [b"a"]
+        assert store.append("k", [b"a"], expected=producer.send(topic, b"a", key=b"k").offset) == 4
+    assert caplog.text.count("after= is a plain integer") == caplog.text.count("expected= is a plain integer") == 1
 
 
 def test_deleted_records_need_a_snapshot_or_consent(bootstrap: str, topic: str) -> None:
@@ -153,19 +182,23 @@ def test_a_store_neither_creates_its_topic_nor_follows_a_new_one(bootstrap: str,
                 store.append("k", [b"decided on old"], expected=0)
 
 
+@pytest.mark.parametrize("classes", [(Opened, Closed), (Deposited, Withdrawn)])
 @pytest.mark.parametrize(("kind", "in_header"), [(AvroSerializer, False), (JsonSerializer, True)])
-def test_events_with_a_registered_schema(bootstrap: str, topic: str, kind: Any, in_header: bool) -> None:
+def test_events_with_a_registered_schema(bootstrap: str, topic: str, kind: Any, in_header: bool, classes: Any) -> None:
     registry = MemoryRegistry()
-    events = [Opened("ann"), Closed("ann")]
+    union = classes[0] | classes[1]
+    events = [member("ann" if issubclass(member, Struct) else 5) for member in classes]
 
     def new_store() -> EventStore:
-        serializer = kind(registry, Opened | Closed, id_in_header=in_header)
-        deserializer = SchemaDeserializer(registry, Opened | Closed)
+        serializer = kind(registry, union, id_in_header=in_header)
+        deserializer = SchemaDeserializer(registry, union)
         return EventStore(bootstrap, topic, serializer=serializer, deserializer=deserializer, key_serializer=LONG)
 
     with new_store() as writer, new_store() as reader:
         writer.append(7, events, expected=-1)
         assert reader.load(7).events == events
+    with Consumer(bootstrap, topics=[topic], value_deserializer=SchemaDeserializer(registry, union)) as consumer:
+        assert [record.value for batch in consumer.read_ranges() for record in batch] == events
 
 
 def test_a_lost_answer_is_no_conflict(bootstrap: str, topic: str, proxy: Proxy) -> None:

@@ -18,7 +18,7 @@ import pytest
 
 from harness.clusters import OttlaNode, ottla_command
 from harness.seeds import seed
-from ottla.client import Append, ConflictError, IncompleteHistoryError, NewEvent, Version
+from ottla.client import Append, ConflictError, IncompleteHistoryError, NewEvent
 from ottla.client.sync import Admin, EventStore, Producer
 
 TOPIC = "ledger"
@@ -42,7 +42,7 @@ class Application:
     def __init__(self, random: Random) -> None:
         self.random = random
         self.log: dict[str, list[int]] = {key: [] for key in KEYS}
-        self.kept: list[tuple[str, Version, list[int]]] = []
+        self.kept: list[tuple[str, str, list[int]]] = []
         self.sent: list[tuple[list[Append[Noted]], list[str]]] = []
         self.seen: Counter[str] = Counter()
         self.numbers = count(1)
@@ -58,19 +58,19 @@ class Application:
         for key in self.random.sample(KEYS, self.random.choice([1, 1, 2, 3])):
             numbers = [next(self.numbers) for _ in range(self.random.randint(1, 2))]
             events = [NewEvent(Noted(number % 2), str(number) if has_ids else None) for number in numbers]
-            appends.append(Append(key, events, store.load(key).version))
+            appends.append(Append(key, events, store.load(key).version_id))
             self.log[key] += numbers
         versions = store.append_many(appends)
         self.kept += [(a.key, version, list(self.log[a.key])) for a, version in zip(appends, versions, strict=True)]
         if has_ids:
-            self.sent.append((appends, [version.text for version in versions]))
+            self.sent.append((appends, versions))
 
     def repeat(self, store: EventStore) -> None:
         for appends, texts in self.sent[-3:]:
             first = next(iter(appends[0].events))
             assert isinstance(first, NewEvent)
             if int(str(first.id)) in self.log[appends[0].key]:
-                assert [version.text for version in store.append_many(appends)] == texts
+                assert store.append_many(appends) == texts
                 self.seen["repeated"] += 1
 
     def delete(self, producer: Producer) -> None:
@@ -86,8 +86,7 @@ class Application:
 
     def check_versions(self, store: EventStore) -> None:
         offsets = {key: store.load(key).offsets for key in KEYS}
-        for key, version, numbers in self.kept:
-            given = self.random.choice([version, version.text])
+        for key, given, numbers in self.kept:
             now = self.log[key]
             later = now[len(numbers) :]
             if now[: len(numbers)] == numbers and min(later, default=1) > 0:
@@ -96,9 +95,9 @@ class Application:
             else:
                 with pytest.raises(IncompleteHistoryError):
                     store.load(key, after=given)
-                self.seen["offset of another event"] += version in offsets[key]
+                self.seen["offset of another event"] += int(given.partition("-")[0]) in offsets[key]
             if now == numbers:
-                assert store.append(key, [], expected=given) == version
+                assert store.append(key, [], expected=given) == given
             else:
                 with pytest.raises(ConflictError):
                     store.append(key, [Noted(0)], expected=given)
@@ -177,3 +176,37 @@ def test_a_running_store_notices_a_directory_that_was_rolled_back(node: OttlaNod
             assert other.append("k", [b"same", b"same"], expected=-1) == lost
         with pytest.raises(ConflictError, match="another event at offset 1"):
             store.append("k", [b"decided on lost events"], expected=lost)
+        with pytest.raises(IncompleteHistoryError, match="version 1 was also that of an event which is lost"):
+            store.load("k", after=lost)
+
+
+def test_an_integer_that_the_process_got_for_a_lost_event_is_refused(node: OttlaNode, tmp_path: Path) -> None:
+    vault = str(tmp_path / "vault")
+    with EventStore(node.bootstrap, TOPIC) as store:
+        kept = store.append("k", [b"kept"], expected=-1)
+        run([*ottla_command(), "backup", "create", vault, "-b", node.bootstrap], check=True)
+        lost = store.append("k", [b"lost"], expected=kept)
+    node.stop()
+    shutil.rmtree(node.data)
+    run([*ottla_command(), "backup", "restore", vault, "--data", str(node.data)], check=True)
+    node.start()
+    with EventStore(node.bootstrap, TOPIC) as store:
+        assert store.append("k", [b"new"], expected=kept) == lost
+        with pytest.raises(IncompleteHistoryError, match=r"Keep history\.version_id"):
+            store.load("k", after=lost)
+        assert store.load("k", after=kept).events == [b"new"]
+        history = store.load("k")
+        store.append("k", [b"later"], expected=history.version)
+        assert store.load("k", after=history.version_id).events == [b"later"]
+
+
+def test_integers_of_an_unrelated_topic_of_the_same_name_do_not_matter(node: OttlaNode) -> None:
+    """As in a suite whose tests each make the topic anew."""
+    for _ in range(2):
+        with Admin(node.bootstrap) as admin:
+            admin.create_topic("anew", partitions=1, config={"ottla.key.index": "true", "retention.ms": "-1"})
+            with EventStore(node.bootstrap, "anew") as store:
+                first = store.append("k", [b"a"], expected=-1)
+                store.append("k", [b"b"], expected=first)
+                assert store.load("k", after=first).events == [b"b"]
+            admin.delete_topics(["anew"])

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from ottla.client import ConsumerRecord, DeserializationError, Version
+from ottla.client import ConsumerRecord, DeserializationError
 from ottla.client._history.loader import Loader
 from ottla.client.sync import Admin, EventStore, Producer
 from ottla.model.internal_topics import is_selected_by
@@ -148,7 +148,7 @@ def test_users_with_the_rights_of_the_released_store_keep_working(caplog: pytest
             admin.create_topic("t", partitions=1, config={"ottla.key.index": "true", "retention.ms": "-1"})
         writer = broker.user("writer")
         broker.allow("writer", "write", "topic:t")
-        version: Version | int = -1
+        version = -1
         for _ in range(3):
             with EventStore.from_config(writer, topic="t", events=Added) as store:
                 version = store.append("k", [Added(1)], expected=version)

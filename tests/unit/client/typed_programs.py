@@ -111,7 +111,9 @@ async def event_stores() -> None:
         version = await store.append(
             "k", [NewEvent(event, "id") for event in (await store.load("k")).events], expected=-1
         )
-        [moved] = await store.append_many([Append("k", (await store.load("k")).events, expected=version.text)])
+        [moved] = await store.append_many([Append("k", (await store.load("k")).events, expected=version)])
+        assert_type(version, int)
+        assert_type(await store.append("k", [], expected=(await store.load("k")).version_id), str)
         assert_type((await store.load("k", after=moved)).recorded[0].event, Order | Cancelled)
     with SyncEventStore("localhost:9092", "orders", Order) as blocking:
         assert_type(blocking.load("k").events, list[Order])

@@ -28,12 +28,12 @@ from ottla.client._history.repeats import (
     versions_of_append,
     with_header,
 )
-from ottla.client._history.version import NEW_KEY, Version, is_other_record, version_of
+from ottla.client._history.version import NEW_KEY, Version, version_of
 from ottla.client._producer.conditions import EXPECTED_OFFSET
 from ottla.client._producer.producer import Producer
 from ottla.client._producer.record import SerializedRecord
 from ottla.client._producer.rejections import conflict_error
-from ottla.wire.conditions import ATOMIC_HEADER, NO_RECORD, Conflict
+from ottla.wire.conditions import ATOMIC_HEADER, Conflict
 from ottla.wire.errors import ErrorCode, KafkaError
 
 TRANSACTION_TIMEOUT_MS: Final = 3000
@@ -80,6 +80,13 @@ class Appender:
 
     async def append(self, parts: Sequence[KeyAppend]) -> list[Version]:
         """Return the new version of each key, or the one that the first of equal appends has given it."""
+        leaderships = [self._topic.leadership(part.key) for part in parts]
+        versions = await self._append_once(parts)
+        for part, version, leadership in zip(parts, versions, leaderships, strict=True):
+            self._topic.remember(part.key, version, leadership)
+        return versions
+
+    async def _append_once(self, parts: Sequence[KeyAppend]) -> list[Version]:
         if is_repeatable(parts[0]) and (versions := await self._find_earlier(parts)):
             return versions
         try:
@@ -96,27 +103,22 @@ class Appender:
         topic = self._topic
         spans_partitions = len({topic.partition_of(part.key) for part in parts}) > 1
         for part in parts:
-            if part.expected == NO_RECORD:
+            if part.expected == NEW_KEY:
                 await topic.check_absent_elsewhere(part.key)
             if spans_partitions:
                 await self._verify_free(part)
             else:
                 await self._verify_identity(part)
-        leaderships = [topic.leadership(part.key) for part in parts]
         timestamp_ms = time_ns() // 1_000_000
         if spans_partitions:
             stored = await self._write_transaction(parts, timestamp_ms)
         else:
             stored = await topic.write([record for part in parts for record in _conditional(part)], timestamp_ms)
         last = {record.key: record for record in stored}
-        versions = [version_of(last[part.key]) for part in parts]
-        for part, version, leadership in zip(parts, versions, leaderships, strict=True):
-            topic.remember(part.key, version, leadership)
-        return versions
+        return [version_of(last[part.key]) for part in parts]
 
     async def _verify_identity(self, part: KeyAppend) -> None:
-        expected = part.expected
-        if not isinstance(expected, Version) or expected == NO_RECORD or self._topic.has_seen(part.key, expected):
+        if not part.expected.digest or self._topic.has_seen(part.key, part.expected):
             return
         try:
             await self._check_latest(part)
@@ -127,23 +129,24 @@ class Appender:
         """Find a conflict before a transaction writes anything, because aborted records stay in the log."""
         version, is_pending = await self._check_latest(part)
         if is_pending:
-            conflict = Conflict(expected=part.expected, actual=version, in_transaction=True)
+            conflict = Conflict(expected=part.expected.offset, actual=version.offset, in_transaction=True)
             raise conflict_error(self._topic.name, part.key, conflict)
 
     async def _check_latest(self, part: KeyAppend) -> tuple[Version, bool]:
         record, is_pending = await self._topic.latest(part.key)
         actual = NEW_KEY if record is None else version_of(record)
-        if actual != part.expected:
-            raise conflict_error(self._topic.name, part.key, Conflict(expected=int(part.expected), actual=int(actual)))
-        if is_other_record(part.expected, actual):
+        if actual.offset != part.expected.offset:
+            conflict = Conflict(expected=part.expected.offset, actual=actual.offset)
+            raise conflict_error(self._topic.name, part.key, conflict)
+        if not part.expected.matches(actual):
             raise ConflictError(
                 ErrorCode.INVALID_RECORD,
-                f"key {part.key!r:.200} of topic {self._topic.name!r} has another event at offset {actual} than the "
-                "expected version, which is from before a restore or of another key, topic or cluster; nothing was "
-                "written. Discard the snapshot, and load the key again",
+                f"key {part.key!r:.200} of topic {self._topic.name!r} has another event at offset {actual.offset} than "
+                "the expected version, which is from before a restore or of another key, topic or cluster; nothing "
+                "was written. Discard the snapshot, and load the key again",
                 key=part.key,
-                expected=int(part.expected),
-                actual=int(actual),
+                expected=part.expected.offset,
+                actual=actual.offset,
             )
         return actual, is_pending
 
@@ -174,11 +177,12 @@ class Appender:
         is_lost = False
         with suppress(KafkaError, RuntimeError):  # The latter if the store was closed meanwhile.
             for part in parts:
-                pages = await self._topic.read(part.key, {self._topic.partition_of(part.key): part.expected + 1})
+                expected = part.expected.offset
+                pages = await self._topic.read(part.key, {self._topic.partition_of(part.key): expected + 1})
                 records = [record for page in pages for record in page.records]
                 if last := find_last_event(part, records):
                     last_events.append(last)
-                elif not possible_loss(pages[0], part.expected) and has_lost(part, records):
+                elif not possible_loss(pages[0], expected) and has_lost(part, records):
                     is_lost = True
         if len(last_events) == len(parts):
             return versions_of_append(last_events)
@@ -262,7 +266,7 @@ class Appender:
 
 def _conditional(part: KeyAppend) -> list[SerializedRecord]:
     first, *rest = part.records
-    return [with_header(first, (EXPECTED_OFFSET, b"%d" % part.expected)), *rest]
+    return [with_header(first, (EXPECTED_OFFSET, b"%d" % part.expected.offset)), *rest]
 
 
 def _may_pass(error: BaseException) -> bool:

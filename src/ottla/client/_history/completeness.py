@@ -4,7 +4,7 @@ from collections.abc import Sequence
 
 from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._history.reader import KeyPage
-from ottla.client._history.version import is_other_record, version_of
+from ottla.client._history.version import Version, version_of
 from ottla.wire.conditions import NO_RECORD
 
 
@@ -19,8 +19,9 @@ def possible_loss(first_page: KeyPage, after: int) -> str | None:
     return None
 
 
-def snapshot_fault(first_page: KeyPage, records: Sequence[ConsumerRecord], after: int) -> str | None:
-    """Return the reason why ``records``, read from offset ``after``, do not continue a snapshot of that version."""
+def snapshot_fault(first_page: KeyPage, records: Sequence[ConsumerRecord], version: Version) -> str | None:
+    """Return the reason why ``records``, read from the offset of a version, do not continue a snapshot of it."""
+    after = version.offset
     if after == NO_RECORD:
         return None
     is_retained = first_page.log_start_offset <= after and not first_page.compacted
@@ -29,7 +30,7 @@ def snapshot_fault(first_page: KeyPage, records: Sequence[ConsumerRecord], after
     if tombstone is not None and tombstone > after:
         return f"a tombstone at offset {tombstone} has deleted it since the snapshot"
     if begins_at(records, after):
-        if is_other_record(after, version_of(records[0])):
+        if version.digest and version != version_of(records[0]):
             return f"it has another event at offset {after}, {origin}"
     elif is_retained:
         return f"it has no record at offset {after}, {origin}"

@@ -22,7 +22,7 @@ from ottla.client._history.loader import Loader
 from ottla.client._history.repeats import KeyAppend, identify
 from ottla.client._history.snapshots import Snapshots
 from ottla.client._history.state_fold import StateFold
-from ottla.client._history.version import Version, version_argument
+from ottla.client._history.version import VersionT, version_argument
 from ottla.client._producer.producer import CompressionName, Producer
 from ottla.client._serde import Deserializer, EventT, Serializer
 from ottla.model.models import is_model
@@ -157,14 +157,17 @@ class EventStore(Generic[EventT]):
         await self._close(flush=True)
 
     async def load(self, key: Any, *, after: int | str = -1) -> History[EventT]:
-        """Return the events of a key; with ``after``, only those since a snapshot of that version.
+        """Return the events of a key; with ``after``, only those since a snapshot of that ``version_id``. An
+        integer ``version`` works too, with a warning: after a restore it can be the offset of another event.
 
         Raises ``IncompleteHistoryError`` if events may be missing or ``after`` is of another history,
         ``DeserializationError`` and ``KafkaError``.
         """
-        after = self._version("after", after)
+        version = version_argument("after", after)
         data = (await self._codec.key(key)).key
-        return await self._started().loader.load(data, after)
+        if version.is_bare:
+            self._warn_of_integer("after")
+        return await self._started().loader.load(data, version)
 
     async def load_state(self, key: Any) -> LoadedState:
         """Return the fold of all events of a key, from its snapshot if that is valid. Raises as ``load`` does."""
@@ -175,8 +178,9 @@ class EventStore(Generic[EventT]):
         assert snapshots is not None
         return await snapshots.load_state(data)
 
-    async def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: int | str) -> Version:
-        """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version.
+    async def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: VersionT) -> VersionT:
+        """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version:
+        an integer for an integer, and a version id for a version id (``"-1"``: a new key).
 
         Raises ``ConflictError`` if the key has another version: load it and decide again. After
         ``OutcomeUnknownError``, or if the call is cancelled or interrupted, the events may be written. After any other
@@ -188,16 +192,17 @@ class EventStore(Generic[EventT]):
         [part] = identify([await self._encode(Append(key, events, expected))])
         appender = self._started().appender
         if not part.records:
-            return await appender.check(part)
+            return (await appender.check(part)).in_form_of(expected)
         [version] = await appender.append([part])
-        return version
+        return version.in_form_of(expected)
 
-    async def append_many(self, appends: Iterable[Append[EventT]]) -> list[Version]:
+    async def append_many(self, appends: Iterable[Append[EventT]]) -> list[Any]:
         """Append to several keys atomically, and return their new versions in the same order.
 
         Everything else is as in ``append``. ``ConflictError.key`` is the key that has another version.
         """
         parts: dict[bytes, KeyAppend] = {}
+        appends = list(appends)
         for append in appends:
             if not isinstance(append, Append):
                 raise TypeError(
@@ -210,7 +215,11 @@ class EventStore(Generic[EventT]):
                 raise ValueError(f"key {part.key!r:.200} has no events: only a write keeps its version from changing")
             parts[part.key] = part
         identified = identify(list(parts.values()))
-        return await self._started().appender.append(identified) if identified else []
+        versions = await self._started().appender.append(identified) if identified else []
+        return [
+            version.text if isinstance(append.expected, str) else version.offset
+            for append, version in zip(appends, versions, strict=True)
+        ]
 
     async def erase(self, key: Any) -> "list[Erasure]":
         """Erase all events of a key and its snapshot, permanently. Loads omit them at once. The key can be used anew.
@@ -226,22 +235,23 @@ class EventStore(Generic[EventT]):
         return await erase_key(cluster, self._name, data, snapshots=snapshots, seconds=self._seconds)
 
     async def _encode(self, append: Append[EventT]) -> KeyAppend:
-        expected = self._version("expected", append.expected)
+        expected = version_argument("expected", append.expected)
         events: Any = append.events
         # A pydantic model is iterable.
         if isinstance(events, str | bytes | Mapping) or not isinstance(events, Iterable) or is_model(type(events)):
             raise TypeError(f"events must be a list, not {type(events).__name__}: pass [event] for a single one")
         keyed = await self._codec.key(append.key)
+        if expected.is_bare:
+            expected = self._started().topic.identified(keyed.key, expected)
+        if expected.is_bare:
+            self._warn_of_integer("expected")
         return KeyAppend(key=keyed.key, records=await self._codec.encode(keyed, events), expected=expected)
 
-    def _version(self, name: str, given: int | str) -> int:
-        version = version_argument(name, given)
-        if not isinstance(version, Version) and self._parts is not None:
-            self._parts.topic.warn_once(
-                f"{name}= is a plain integer, which after a restore or in another cluster can be the offset of another "
-                "event: keep the Version that load or append returned, or store its .text"
-            )
-        return version
+    def _warn_of_integer(self, name: str) -> None:
+        self._started().topic.warn_once(
+            f"{name}= is a plain integer, which after a restore or in another cluster can be the offset of another "
+            "event: keep history.version_id in place of history.version"
+        )
 
     async def _close(self, *, flush: bool) -> None:
         try:

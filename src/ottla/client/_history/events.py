@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from functools import cached_property
-from typing import TYPE_CHECKING, Any, Generic
+from typing import Any, Generic
 from uuid import UUID
 
 from msgspec import Struct
@@ -41,8 +41,10 @@ class RecordedEvent(Struct, Generic[EventT], frozen=True, kw_only=True):
     event: EventT
     id: str | None
     """None for an event that a plain producer or Ottla 0.4 has written."""
-    version: Version
-    """The key's version after this event."""
+    version: int
+    """The event's offset, which is the key's version after it."""
+    version_id: str
+    """As in ``History``."""
     timestamp: int
     """Milliseconds since the epoch."""
     headers: tuple[Header, ...]
@@ -55,43 +57,52 @@ class History(Struct, Generic[EventT], frozen=True, kw_only=True, dict=True):
     events: list[EventT]
     offsets: list[int]
     """The offset of each event."""
-    if TYPE_CHECKING:
-        version: Version
-        """That of the key's latest record, or -1 if it has none: the ``expected`` of the next append."""
-    else:
-        version: int  # So that msgspec can decode a history.
+    version: int
+    """The offset of the key's latest record, or -1 if it has none: the ``expected`` of the next append."""
     deleted_at: int | None = None
     """The offset of the key's last tombstone. ``events`` are those after it."""
     pending: bool = False
     """True if a later record of the key is not replicated yet, or is in an open transaction."""
 
+    @property
+    def version_id(self) -> str:
+        """The version with a digest of its record, such as ``41-9f3c2a7d1e0b5a64``: the one to keep in a snapshot, a
+        database or an ETag. ``load`` and ``append`` take it too, and refuse it in any other history.
+        """
+        version_id: str = self._loaded("_version_id")
+        return version_id
+
     @cached_property
     def recorded(self) -> list[RecordedEvent[EventT]]:
         """The events with their ids, versions, timestamps and headers."""
-        records = vars(self).get("_records")
-        if records is None:
-            raise AttributeError("only a history that load() has returned has the metadata of its events")
-        return list(map(_recorded, self.events, records))
+        return list(map(_recorded, self.events, self._loaded("_records")))
 
     def __reduce__(self) -> tuple[Any, ...]:
         return *super().__reduce__(), vars(self)
+
+    def _loaded(self, name: str) -> Any:
+        if name not in vars(self):
+            raise AttributeError("only a history that load() has returned has a version id and the events' metadata")
+        return vars(self)[name]
 
 
 class LoadedState(Struct, frozen=True, kw_only=True):
     """The fold of all committed events of one key. The caller owns ``state``, and may change it."""
 
     state: Any
-    version: Version
+    version: int
     """As in ``History``: the ``expected`` of the next append."""
+    version_id: str
+    """As in ``History``."""
     replayed: int
     """The number of events that were folded for this load, after the snapshot if there was a valid one."""
     pending: bool = False
     """As in ``History``."""
 
 
-def with_records(history: History[EventT], records: list[ConsumerRecord]) -> History[EventT]:
-    """Give a history the record of each event. They are no field, which would change its equality and its JSON."""
-    vars(history)["_records"] = records
+def with_metadata(history: History[EventT], version: Version, records: list[ConsumerRecord]) -> History[EventT]:
+    """Give a history its version id and the record of each event. Fields would change its equality and its JSON."""
+    vars(history).update(_version_id=version.text, _records=records)
     return history
 
 
@@ -100,7 +111,8 @@ def _recorded(event: EventT, record: ConsumerRecord) -> RecordedEvent[EventT]:
     return RecordedEvent(
         event=event,
         id=None if event_id is None else event_id.decode(errors="replace"),
-        version=version_of(record),
+        version=record.offset,
+        version_id=version_of(record).text,
         timestamp=record.timestamp,
         headers=tuple((name, value) for name, value in record.headers if name not in STORE_HEADERS),
     )

@@ -12,6 +12,7 @@ from ottla.client._cluster.retry import Retries
 from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._errors import IncompleteHistoryError, KafkaTimeoutError
 from ottla.client._history.reader import LOG_START, KeyPage, KeyQuery, KeyReader, check_same_topic
+from ottla.client._history.returned_versions import RETURNED_VERSIONS
 from ottla.client._history.version import Version
 from ottla.client._producer.partitioner import partition_for_key
 from ottla.client._producer.producer import Producer, batcher_of
@@ -33,7 +34,7 @@ class KeyedTopic:
         self.name = metadata.name
         self.seconds = seconds
         self.transactional_id_prefix = f"ottla-event-store-{self.name}-"
-        self._seen: dict[bytes, tuple[Version, Leadership]] = {}
+        self._seen: dict[bytes, tuple[Version, Leadership | None]] = {}
         self._warnings: set[str] = set()
 
     @property
@@ -106,19 +107,27 @@ class KeyedTopic:
 
     def remember(self, key: bytes, version: Version, leadership: Leadership | None) -> None:
         """Record a version that was read or written by a request which began under ``leadership``."""
+        if version.digest:
+            RETURNED_VERSIONS.add(self.metadata, key, version)
         self._seen.pop(key, None)
-        if leadership is None:
-            return
         self._seen[key] = version, leadership
         if len(self._seen) > SEEN_KEYS_MAX:
             del self._seen[next(iter(self._seen))]
+
+    def identified(self, key: bytes, bare: Version) -> Version:
+        """Return the version for which this store, or else this process, last returned an offset; or ``bare``."""
+        if key in self._seen:
+            seen, _ = self._seen[key]
+            if seen.offset == bare.offset:
+                return seen
+        return RETURNED_VERSIONS.latest(self.metadata, key, bare.offset) or bare
 
     def has_seen(self, key: bytes, version: Version) -> bool:
         """Return True if a version is known to be of this history, which saves the read before most appends."""
         if key not in self._seen:
             return False
         seen, leadership = self._seen[key]
-        return seen.text == version.text and leadership == self.leadership(key)
+        return seen == version and leadership is not None and leadership == self.leadership(key)
 
     def warn_once(self, text: str, detail: object = None) -> None:
         if text not in self._warnings:

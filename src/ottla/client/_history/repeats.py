@@ -21,11 +21,11 @@ from ottla.wire.errors import ErrorCode
 
 
 class KeyAppend(Struct, frozen=True, kw_only=True):
-    """The serialized events of one key. ``expected`` is a ``Version`` or a plain offset."""
+    """The serialized events of one key."""
 
     key: bytes
     records: list[SerializedRecord]
-    expected: int
+    expected: Version
 
 
 def identify(parts: Sequence[KeyAppend]) -> list[KeyAppend]:
@@ -73,7 +73,7 @@ def versions_of_append(last_events: Sequence[ConsumerRecord]) -> list[Version]:
 
 def has_lost(part: KeyAppend, history: Sequence[ConsumerRecord]) -> bool:
     """Return True if another event has taken the only place where the part can be: next after ``expected``."""
-    successor = next((record for record in history if record.offset > part.expected), None)
+    successor = next((record for record in history if record.offset > part.expected.offset), None)
     # The events before a tombstone may have been erased.
     return successor is not None and successor.value is not None and id_of(successor) != id_of(part.records[0])
 

@@ -81,8 +81,14 @@ class Snapshots:
             state = self._fold.initial()
         state = self._fold.apply(state, history.events)
         if slot is not None and (is_outdated or len(history.events) >= self._every):
-            await self._write(slot, key, history.version, state)
-        return LoadedState(state=state, version=history.version, replayed=len(history.events), pending=history.pending)
+            await self._write(slot, key, history.version_id, state)
+        return LoadedState(
+            state=state,
+            version=history.version,
+            version_id=history.version_id,
+            replayed=len(history.events),
+            pending=history.pending,
+        )
 
     def _decode(self, key: bytes, record: ConsumerRecord) -> tuple[Version, Any] | None:
         version = header_value(record.headers, VERSION_HEADER)
@@ -109,13 +115,13 @@ class Snapshots:
             return None
         return _Slot(topic=topic, record=record)
 
-    async def _write(self, slot: _Slot, key: bytes, version: Version, state: Any) -> None:
+    async def _write(self, slot: _Slot, key: bytes, version_id: str, state: Any) -> None:
         try:
             value = self._fold.serialize(state)
         except ValueError as error:
             self._events.warn_once("a state gets no snapshot, because it would not be read as it is", error)
             return
-        text = version.text.encode()
+        text = version_id.encode()
         expected = NO_RECORD if slot.record is None else slot.record.offset
         headers = (
             (VERSION_HEADER, text),

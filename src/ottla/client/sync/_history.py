@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from ottla.client._cluster.cluster import RecoveryStrategy
     from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._history.events import Append, History, LoadedState, NewEvent
-    from ottla.client._history.version import Version
+    from ottla.client._history.version import VersionT
     from ottla.client._producer.producer import CompressionName
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.client._serde import Deserializer, Serializer
@@ -103,7 +103,8 @@ class EventStore(Generic[EventT]):
         self._portal.finish(self._client.close())
 
     def load(self, key: Any, *, after: int | str = -1) -> History[EventT]:
-        """Return the events of a key; with ``after``, only those since a snapshot of that version.
+        """Return the events of a key; with ``after``, only those since a snapshot of that ``version_id``. An
+        integer ``version`` works too, with a warning: after a restore it can be the offset of another event.
 
         Raises ``IncompleteHistoryError`` if events may be missing or ``after`` is of another history,
         ``DeserializationError`` and ``KafkaError``.
@@ -114,8 +115,9 @@ class EventStore(Generic[EventT]):
         """Return the fold of all events of a key, from its snapshot if that is valid. Raises as ``load`` does."""
         return self._portal.run(self._client.load_state(key))
 
-    def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: int | str) -> Version:
-        """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version.
+    def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: VersionT) -> VersionT:
+        """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version:
+        an integer for an integer, and a version id for a version id (``"-1"``: a new key).
 
         Raises ``ConflictError`` if the key has another version: load it and decide again. After
         ``OutcomeUnknownError``, or if the call is cancelled or interrupted, the events may be written. After any other
@@ -126,7 +128,7 @@ class EventStore(Generic[EventT]):
         """
         return self._portal.run(self._client.append(key, events, expected=expected))
 
-    def append_many(self, appends: Iterable[Append[EventT]]) -> list[Version]:
+    def append_many(self, appends: Iterable[Append[EventT]]) -> list[Any]:
         """Append to several keys atomically, and return their new versions in the same order.
 
         Everything else is as in ``append``. ``ConflictError.key`` is the key that has another version.

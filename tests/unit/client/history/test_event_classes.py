@@ -62,7 +62,7 @@ def test_classes_that_cannot_be_told_apart_are_refused(events: Any) -> None:
         (None, [], -1, "must be str or bytes"),
         ("k", [], None, "expected an integer"),
         ("k", [], -2, "at least -1"),
-        ("k", [], "41", "not the text of a version"),
+        ("k", [], "41", "not a version id"),
         ("k", [NewEvent(Paid(Decimal(1)), "a"), Paid(Decimal(1))], -1, "some events have an id"),
         ("k", [NewEvent(Paid(Decimal(1)), "a")] * 2, -1, "the same id"),
         ("k", [NewEvent(Paid(Decimal(1)), "")], -1, "cannot be empty"),

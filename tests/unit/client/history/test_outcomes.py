@@ -18,7 +18,6 @@ from ottla.client import (
     Producer,
     RecordTooLargeError,
     UnsupportedError,
-    Version,
 )
 from ottla.records.batch import read_header
 from ottla.records.reader import read_body, records_of
@@ -98,7 +97,7 @@ async def test_only_a_certain_failure_is_reported_as_one(
         EventStore(leader.bootstrap, TOPIC, delivery_timeout_ms=300) as store,
     ):
         [result] = await asyncio.gather(store.append("k", [b"ours"], expected=-1), return_exceptions=True)
-        assert type(result) is (reported or Version)
+        assert type(result) is (reported or int)
 
 
 @pytest.mark.parametrize(

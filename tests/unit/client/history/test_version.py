@@ -1,71 +1,41 @@
-"""Programs for the releases whose versions were plain integers keep working."""
+"""Version ids, and the memory of the events for which integer versions were returned."""
 
-import copy
-import json
 import pickle
-import sqlite3
-from collections.abc import Callable
-from contextlib import closing
-from typing import Any
 
 import msgspec
 import pytest
 
-from ottla.client import ConsumerRecord, History, Version
-from ottla.client._history.events import with_records
-from ottla.client._history.version import version_of
+from ottla.client import ConfigError, ConsumerRecord, History
+from ottla.client._cluster.metadata import TopicMetadata
+from ottla.client._history.events import with_metadata
+from ottla.client._history.returned_versions import OFFSETS_MAX, ReturnedVersions
+from ottla.client._history.version import Version, version_argument, version_of
+from ottla.model import Uuid
 
 TEXT = "41-9f3c2a7d1e0b5a64"
 RECORD = ConsumerRecord("t", 0, 41, 1_800_000_000_000, b"k", b"v", (("ottla.event.id", b"a"),))
 
 
-def through_sqlite(version: int) -> Any:
-    with closing(sqlite3.connect(":memory:")) as database:
-        return database.execute("SELECT ?", [version]).fetchone()
+def test_a_pickled_history_keeps_its_metadata() -> None:
+    history = with_metadata(History(events=[1], offsets=[41], version=41), Version.parse(TEXT), [RECORD])
+    copy = pickle.loads(pickle.dumps(history))
+    assert (copy.version_id, copy.recorded[0].id) == (TEXT, "a")
 
 
-def history_of(version: Any) -> History[int]:
-    return History(events=[1], offsets=[41], version=version)
+@pytest.mark.parametrize("given", ["41", "", "41-", "-2", -2, "9" * 19 + TEXT[2:]])
+def test_a_malformed_version_is_refused(given: int | str) -> None:
+    with pytest.raises(ConfigError, match="after"):
+        version_argument("after", given)
 
 
-USES: list[Callable[[Any], Any]] = [
-    lambda v: (v == 41, v != -1, v < 42, bool(v), hash(v), {41: "found"}.get(v), max(v, 0), isinstance(v, int)),
-    lambda v: (v + 1, 1 - v, v // 2, -v, int(v), float(v), range(v), list(range(50))[v]),
-    lambda v: (str(v), repr(v), f"{v} {v:>5} {v:03d} {v!r}", "%s %d" % (v, v), b"%d" % v),  # noqa: UP031 - under test
-    lambda v: (copy.copy(v), copy.deepcopy(v), pickle.loads(pickle.dumps(v))),
-    lambda v: (json.dumps({v: [v]}), json.dumps(v, indent=1)),
-    lambda v: (msgspec.json.encode({v: v}), msgspec.msgpack.encode(v), msgspec.to_builtins(v), msgspec.convert(v, int)),
-    lambda v: msgspec.json.decode(msgspec.json.encode(history_of(v)), type=History[int]),
-    through_sqlite,
-]
-
-
-def check_as_integer(use: Callable[[Any], Any]) -> None:
-    for text, number in ((TEXT, 41), ("0-9f3c2a7d1e0b5a64", 0), ("-1", -1)):
-        assert repr(use(Version.parse(text))) == repr(use(number))
-
-
-def test_a_version_acts_as_its_integer() -> None:
-    for use in USES:
-        check_as_integer(use)
-
-
-@pytest.mark.slow
-def test_libraries_take_a_version_for_its_integer() -> None:
-    pydantic = pytest.importorskip("pydantic")
-    adapt = pytest.importorskip("psycopg.adapt")
-    row = pydantic.create_model("Row", lax=(int, ...), strict=(pydantic.StrictInt, ...), untyped=(Any, ...))
-    check_as_integer(lambda v: row(lax=v, strict=v, untyped=v).model_dump_json())
-    for form in adapt.PyFormat:
-        check_as_integer(lambda v, form=form: adapt.Transformer().dump_sequence([v, [v]], [form, form]))
-
-
-def test_copies_keep_the_identity() -> None:
-    version = Version.parse(TEXT)
-    assert copy.deepcopy(version).text == pickle.loads(pickle.dumps(version)).text == TEXT
-    assert b"_history" not in pickle.dumps(version)
-    history = with_records(history_of(version), [RECORD])
-    assert pickle.loads(pickle.dumps(history)).recorded[0].id == "a"
+def test_the_memory_is_bounded_and_keeps_the_versions_of_snapshots_in_use() -> None:
+    topic = TopicMetadata(name="t", topic_id=Uuid(b"1" * 16), internal=False, partitions={})
+    returned = ReturnedVersions()
+    for offset in range(OFFSETS_MAX + 1):
+        returned.add(topic, b"k", Version(offset, "old"))
+        assert returned.topics_with_other_event("t", b"k", Version(0, "new")) == {topic.topic_id}
+    kept = [returned.latest(topic, b"k", offset) for offset in range(3)]
+    assert kept == [Version(0, "old"), None, Version(2, "old")]
 
 
 def test_the_stored_text_depends_on_the_event_and_not_on_its_place() -> None:
