@@ -229,6 +229,19 @@ def test_delayed_jobs_and_retries_are_counted_and_go_with_their_topic_or_group(o
     wait_for_topics()
 
 
+def test_a_deleted_group_takes_the_retries_of_a_deleted_queue_along(ottla: Ottla, queue: Queue) -> None:
+    def left() -> set[str]:
+        return {topic.name for topic in queue.admin.list_topics() if queue.topic in topic.name}
+
+    asyncio.run(_store_retry(ottla.bootstrap, queue))
+    retries = TopicPartition(retry_topic(queue.group, queue.topic), 0)
+    raise_first(queue.admin.alter_share_group_offsets(queue.group, {retries: 0}))
+    raise_first(queue.admin.delete_topics([queue.topic]))
+    wait_until(lambda: left() == {retries.topic, delay_topic(retries.topic)}, seconds=60, what="the queue's deletion")
+    ottla("group", "delete", queue.group, "--yes")
+    wait_until(lambda: not left(), seconds=30, what="the deletion of the retries")
+
+
 async def _store_retry(bootstrap: str, queue: Queue) -> None:
     async with client.Producer(bootstrap) as producer:
         job = client.ConsumerRecord(queue.topic, 0, 0, 0, None, JOBS[0])

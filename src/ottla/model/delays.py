@@ -180,9 +180,13 @@ def retry_topic(group_id: str, topic: str) -> str:
 
     For the group ``mail/eu`` and the topic ``jobs`` it is ``_ottla_retry_mail-eu_jobs_CHECKSUM``.
     """
-    group = re.sub(r"[^A-Za-z0-9.-]", "-", group_id)[:_GROUP_PART_MAX]
-    checksum = _checksum(f"{topic} {group_id}")
-    return f"{_RETRY_PREFIX}{group}_{_shortened(topic, _TOPIC_PART_MAX)}_{checksum}"
+    return _retry_topic(group_id, _shortened(topic, _TOPIC_PART_MAX))
+
+
+def has_retries_of(name: str, group_id: str) -> bool:
+    """Return True for the retry topics of a group and for their delay topics, whether or not their queues exist."""
+    match = _RETRIES.fullmatch(name)
+    return match is not None and name == _retry_topic(group_id, match["queue"]) + (match["delayed"] or "")
 
 
 def is_retry_topic(name: str) -> bool:
@@ -220,13 +224,18 @@ def target_of(name: str, topics: Iterable[str]) -> str:
     return next((topic for topic in topics if delay_topic(topic) == name), target)
 
 
+def checksum(text: str) -> str:
+    return f"{crc32(text.encode()):08x}"
+
+
+def _retry_topic(group_id: str, queue: str) -> str:
+    group = re.sub(r"[^A-Za-z0-9.-]", "-", group_id)[:_GROUP_PART_MAX]
+    return f"{_RETRY_PREFIX}{group}_{queue}_{checksum(f'{queue} {group_id}')}"
+
+
 def _shortened(name: str, length: int) -> str:
     """Return a name of at most ``length`` characters. Only shortened ones have so many, so none equals another name."""
     if len(name) < length:
         return name
-    suffix = f"_{_checksum(name)}"
+    suffix = f"_{checksum(name)}"
     return name[: length - len(suffix)] + suffix
-
-
-def _checksum(text: str) -> str:
-    return f"{crc32(text.encode()):08x}"

@@ -77,6 +77,8 @@ def test_names_are_valid_distinct_and_lead_back_to_their_queue() -> None:
             assert [delays.is_retry_topic(due), delays.is_delay_topic(due)] == [True, False]
             assert [delays.is_retry_topic(waiting), delays.is_delay_topic(waiting)] == [False, True]
             assert delays.target_of(waiting, ()) == due
+            for name in (due, waiting):
+                assert [other for other in groups if delays.has_retries_of(name, other)] == [group]
             owners += [(due, queue), (waiting, queue)]
     assert len({name.replace(".", "_") for name, _ in owners}) == len(owners)
     for name, owner in owners:

@@ -3,7 +3,7 @@
 from collections.abc import Collection
 
 from ottla.client import Admin, KafkaError
-from ottla.model.delays import belongs_to, delay_topic, is_delay_topic, retry_topic
+from ottla.model.delays import belongs_to, has_retries_of, is_delay_topic
 
 
 async def topics_of_queues(admin: Admin, queues: Collection[str]) -> list[str]:
@@ -22,9 +22,10 @@ async def delete_topics(admin: Admin, names: Collection[str]) -> dict[str, Kafka
 async def delete_groups(admin: Admin, names: Collection[str]) -> dict[str, KafkaError | None]:
     """Delete groups with their stored retries. The result also names the topics that had those."""
     results = await admin.delete_groups(names)
-    existing = {topic.name for topic in await admin.list_topics()}
-    retries = {retry_topic(group, topic) for group, error in results.items() if error is None for topic in existing}
-    own = existing & {*retries, *map(delay_topic, retries)}
+    deleted = [group for group, error in results.items() if error is None]
+    own = [
+        topic.name for topic in await admin.list_topics() if any(has_retries_of(topic.name, group) for group in deleted)
+    ]
     return results | await _delete_with_movers(admin, sorted(own))
 
 
