@@ -23,7 +23,9 @@ from ottla.client import (
     Admin,
     ConfigError,
     ConfigResource,
+    Consumer,
     KafkaError,
+    OffsetAndMetadata,
     Producer,
     RejectRecord,
     ShareConsumer,
@@ -32,9 +34,11 @@ from ottla.client import (
     UnknownTopicError,
     sync,
 )
+from ottla.client._delays.mover import Mover
 from ottla.client._delays.retries import send_retry
 from ottla.client._internal import share_group_snapshot
 from ottla.model import delays
+from ottla.model.delay_moves import Move, encode_move
 from ottla.operations.groups import describe_group
 from ottla.wire.share_losses import ShareLosses
 
@@ -63,6 +67,17 @@ async def stored(admin: Admin, name: str, *partitions: int) -> int:
     (topic,) = await admin.describe_topics([name])
     offsets = await admin.offsets(topic)
     return sum(offsets[number][1] - offsets[number][0] for number in partitions or offsets)
+
+
+async def waiting(bootstrap: str, target: str) -> int:
+    """Return the number of offsets in the levels of a delay topic that its movers have not committed."""
+    name = delays.delay_topic(target)
+    async with Admin(bootstrap) as admin:
+        (topic,) = await admin.describe_topics([name])
+        committed = await admin.group_offsets(name)
+        offsets = await admin.offsets(topic)
+    starts = {partition.partition: found.offset for partition, found in committed.items()}
+    return sum(offsets[level][1] - starts.get(level, 0) for level in range(delays.CLOCK_PARTITION))
 
 
 def test_jobs_arrive_unchanged_once_and_never_early(bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch) -> None:
@@ -109,9 +124,87 @@ def test_jobs_arrive_unchanged_once_and_never_early(bootstrap: str, run: Run, mo
     for handled_at, job in jobs:
         due_at, fields = sent[job.value]
         assert handled_at >= due_at
-        assert (job.key, job.headers) == (fields["key"], fields["headers"])
+        assert (job.key, job.headers[:-1], job.headers[-1][0]) == (fields["key"], fields["headers"], "ottla.origin")
         assert job.partition == (fields["partition"] or (job.key[0] % 3 if job.key else job.partition))
         assert job.timestamp == fields["timestamp_ms"] if fields["timestamp_ms"] else job.timestamp >= started_ms
+
+
+class CrashError(Exception):
+    """Ends a mover without a further write or commit, as a kill does."""
+
+
+@pytest.mark.parametrize("is_retry", [False, True])
+def test_movers_that_end_in_the_middle_of_their_moves_repeat_no_job(
+    bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch, *, is_retry: bool
+) -> None:
+    """The first movers write a part of their copies, to levels and to the target. The next ones write all."""
+    queue = WorkQueue(bootstrap, partitions=3)
+    target = delays.retry_topic(queue.group, queue.topic) if is_retry else queue.topic
+    monkeypatch.setattr("ottla.client._delays.watch.RESTART_SECONDS", (0.01, 0.01))
+    monkeypatch.setattr("ottla.client._delays.unfinished.SEARCH_SECONDS", 0.0)
+    shares = [3, 2, 1, 1]
+    write = Mover._write
+
+    async def write_and_crash(mover: Mover, records: list[Any]) -> None:
+        if not shares:
+            return await write(mover, records)
+        await write(mover, records[:: shares.pop(0)])
+        raise CrashError
+
+    async def main() -> list[int]:
+        async with Producer(bootstrap) as producer:
+            for number in range(120):
+                delay_ms = (1, 700, 2500)[number % 3]
+                if is_retry:
+                    job = ShareRecord(queue.topic, 0, number, 1, None, b"%d" % number)
+                    await send_retry(producer, queue.group, job, delay_ms=delay_ms)
+                else:
+                    await producer.send_soon(queue.topic, b"%d" % number, key=b"%d" % number, delay_ms=delay_ms)
+        async with working(queue.consumer()) as jobs:
+            await until(lambda: len(jobs) >= 120)
+            while await waiting(bootstrap, target):
+                await asyncio.sleep(0.1)
+        async with Consumer(bootstrap, topics=[target]) as consumer:
+            return [int(value) async for batch in consumer.read_ranges() for value in batch.values if value]
+
+    monkeypatch.setattr(Mover, "_write", write_and_crash)
+    monkeypatch.setattr("ottla.client._share.delayed_jobs.DELETE_SECONDS", 3600)
+    assert sorted(run(main())) == list(range(120))
+    assert len(shares) < 4
+
+
+def test_the_copies_of_an_unfinished_move_are_not_deleted_before_they_are_found(
+    bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The copy of a retry passes a lower level and the retry topic, while its own level has no mover."""
+    queue = WorkQueue(bootstrap)
+    target = delays.retry_topic(queue.group, queue.topic)
+    name = delays.delay_topic(target)
+    for module in ("_delays.mover", "_share.delayed_jobs"):
+        monkeypatch.setattr(f"ottla.client.{module}.DELETE_SECONDS", 0.02)
+    monkeypatch.setattr("ottla.client._delays.mover.IDLE_SECONDS", 0.02)
+    move = Move(stop=1, levels={0: 1}, target={0: 0})
+
+    async def main() -> None:
+        async with Producer(bootstrap) as producer, Admin(bootstrap) as admin:
+            job = ShareRecord(queue.topic, 0, 0, 1, None, b"5")
+            for delay_ms in (1, 1, 1, 9000 * HOUR_MS):
+                await (await send_retry(producer, queue.group, job, delay_ms=delay_ms))
+            await admin.alter_group_offsets(name, {TopicPartition(name, 9): OffsetAndMetadata(0, encode_move(move))})
+            async with working(queue.consumer()) as jobs:
+                await until(lambda: len(jobs) == 3)
+                while await stored(admin, name, 0) == 3:
+                    await asyncio.sleep(0.02)
+                await asyncio.sleep(1)  # Several rounds of deletion.
+                (topic,) = await admin.describe_topics([target])
+                assert (await admin.offsets(topic))[0][0] == 0
+                assert await stored(admin, name, 0) == 2
+                await admin.delete_records({TopicPartition(name, 9): 1})
+            async with working(queue.consumer()):
+                while await stored(admin, name, 0) or await stored(admin, target):
+                    await asyncio.sleep(0.02)
+
+    run(main())
 
 
 def test_a_delayed_record_is_committed_or_aborted_with_its_transaction(bootstrap: str, run: Run) -> None:
@@ -307,7 +400,7 @@ def test_a_send_that_could_lose_its_record_is_refused(bootstrap: str) -> None:
 
 
 @pytest.mark.soak
-def test_kills_of_movers_and_of_the_broker_lose_no_record(cluster_kind: str, tmp_path: Path) -> None:
+def test_kills_of_movers_and_of_the_broker_lose_and_repeat_no_record(cluster_kind: str, tmp_path: Path) -> None:
     rng = random.Random(seeds.seed())
     node = clusters.make_node(cluster_kind, tmp_path / "data")
     node.start()
@@ -342,6 +435,8 @@ def test_kills_of_movers_and_of_the_broker_lose_no_record(cluster_kind: str, tmp
                 return len(seen) == len(due_ms)
 
             wait_until(has_all, seconds=150, what="all records")
+            wait_until(lambda: not asyncio.run(waiting(node.bootstrap, queue.topic)), seconds=60, what="the commits")
+            assert sum(consumer.end_offsets().values()) == len(due_ms)
         assert [end(mover) for mover in movers] == [0, 0]
     finally:
         for mover in movers:

@@ -32,8 +32,7 @@ from ottla.client import (
     TopicPartition,
     sync,
 )
-from ottla.client._delays.mover import Mover
-from ottla.client._share import delayed_jobs, worker
+from ottla.client._share import worker
 from ottla.client._share.dead_letters import DeadLetters
 
 Run = Callable[[Awaitable[Any]], Any]
@@ -452,37 +451,6 @@ with ShareConsumer({bootstrap!r}, **options) as consumer:
         working.result()
     assert done == {b"0", b"2", b"3"}
     assert b"crashed its worker" in (letters[1]["__dlq.errors.exception.message"] or b"")
-
-
-def test_a_moved_job_cannot_crash_its_worker_before_the_first_move_is_committed(
-    bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    queue = WorkQueue(bootstrap)
-    with sync.Producer(bootstrap) as producer:
-        producer.send(queue.topic, b"0", delay_ms=1)
-    monkeypatch.setattr(delayed_jobs, "FIRST_MOVE_SECONDS", 60.0)
-    deliver = Mover._deliver
-    events = []
-
-    async def deliver_slowly(mover: Mover, records: list[Any]) -> Any:
-        refused = await deliver(mover, records)
-        if records:
-            # Time for a worker that does not wait to start the job.
-            await asyncio.sleep(0.3)
-            events.append("moved")
-        return refused
-
-    async def main() -> None:
-        async def handle(_record: Any) -> None:
-            events.append("handled")
-            consumer.stop()
-
-        async with queue.consumer() as consumer:
-            await consumer.run(handle)
-
-    monkeypatch.setattr(Mover, "_deliver", deliver_slowly)
-    run(main())
-    assert events == ["moved", "handled"]
 
 
 def test_a_thread_keeps_its_job_past_the_time_limit_a_lost_connection_and_a_stop(

@@ -3,8 +3,7 @@
 1. Every healthy job is done, and none is dead-lettered. Flaky, slow and delayed jobs are healthy.
 2. No job begins before its delay has passed.
 3. Every poison job is dead-lettered with its key, its value and its own error. The listing and health show it.
-4. No job runs twice at once, unless a broker was killed, which ends locks. A kill can also repeat the move of a
-   delayed job, whose two records are then independent. Other jobs are repeated in their topic only by a redrive.
+4. No job runs twice at once, unless a broker was killed, which ends locks. Only a redrive repeats a job in its topic.
 5. A worker ends only when it is killed or stopped, and after SIGTERM with status 0.
 6. After a redrive, a fixed handler has done every poison job, and no dead letter is listed.
 """
@@ -52,8 +51,6 @@ class Evidence:
     queued: Counter[bytes | None] = field(default_factory=Counter)
     """The values in the queue's topic, before the redrive."""
     broker_outages: list[tuple[float, float]] = field(default_factory=list)
-    kills: int = 0
-    """Of workers."""
     wrong_exits: list[str] = field(default_factory=list)
     listed: list[dict[str, object]] = field(default_factory=list)
     health: str = ""
@@ -109,13 +106,12 @@ def _visibility(evidence: Evidence) -> Iterator[str]:
 
 
 def _overlaps(evidence: Evidence) -> Iterator[str]:
-    repeated = {job.name: job for job in evidence.sent if evidence.queued[job.value] > 1}
-    for name, job in repeated.items():
-        if not job.delay_ms or not (evidence.kills or evidence.broker_outages):
-            yield f"{name} is in its topic {evidence.queued[job.value]} times"
+    for job in evidence.sent:
+        if evidence.queued[job.value] > 1:
+            yield f"{job.name} is in its topic {evidence.queued[job.value]} times"
     attempts: dict[str, dict[str, list[Event]]] = defaultdict(lambda: defaultdict(list))
     for event in evidence.events:
-        if event.kind != "fixed" and event.job not in repeated:
+        if event.kind != "fixed":
             attempts[event.job][event.attempt].append(event)
     for name, of_job in attempts.items():
         # An attempt that was killed has no end, and so overlaps only those that began before it.

@@ -83,8 +83,6 @@ class Worker:
     def supervise(self, evidence: Evidence) -> None:
         if self._process is not None and self._process.poll() is not None:
             status = end(self._process)
-            if status == -signal.SIGKILL:
-                evidence.kills += 1
             if not self._may_end_with(status, evidence):
                 evidence.wrong_exits.append(f"{self._log.stem} ended with {status}: {self._log.read_text()[-1500:]}")
             self._starts_at = time.monotonic() + self._pause_seconds

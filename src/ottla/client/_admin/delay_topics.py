@@ -28,6 +28,8 @@ _CONFIG: Final = _KEEPS_RECORDS | {
 }
 _MIN_ISR: Final = "min.insync.replicas"
 _OWN_TOPIC: Final = (Operation.READ, Operation.WRITE, Operation.DELETE)
+_QUEUE: Final = (Operation.READ, Operation.WRITE)
+"""A mover reads it to find what a killed mover has written."""
 
 
 async def ensure_delay_topic(cluster: Cluster, target: TopicMetadata) -> None:
@@ -85,10 +87,10 @@ async def require_sender_rights(cluster: Cluster, target: str) -> None:
     await _require(cluster, {target: (Operation.WRITE,)})
 
 
-async def require_mover_rights(cluster: Cluster, target: str, *, reads_target: bool) -> None:
+async def require_mover_rights(cluster: Cluster, target: str) -> None:
     """Raise ``AuthorizationError`` unless the user can deliver the delayed records of ``target``."""
     name = delay_topic(target)
-    await _require(cluster, {name: _OWN_TOPIC, target: _OWN_TOPIC if reads_target else (Operation.WRITE,)})
+    await _require(cluster, {name: _OWN_TOPIC, target: _OWN_TOPIC if is_retry_topic(target) else _QUEUE})
     if not await group_operations(cluster, name) & 1 << Operation.READ:
         raise error_of(ErrorCode.GROUP_AUTHORIZATION_FAILED, f"this client's user needs Read on Group:{name}")
 

@@ -199,8 +199,10 @@ async def delete_records(
 
 
 async def list_offsets(
-    cluster: Cluster, specs: Mapping[TopicPartition, str | int], *, read_committed: bool
+    cluster: Cluster, specs: Mapping[TopicPartition, str | int], *, read_committed: bool, log_end: bool = False
 ) -> dict[TopicPartition, ListedOffset | KafkaError]:
+    """With ``log_end``, ask as a follower does, for which ``latest`` includes the records above the high watermark."""
+    replica_id = 0 if log_end else -1
     timestamps = {partition: SPECS[spec] if isinstance(spec, str) else spec for partition, spec in specs.items()}
 
     async def ask(peer: Peer, partitions: list[TopicPartition]) -> dict[TopicPartition, ListedOffset | KafkaError]:
@@ -215,7 +217,7 @@ async def list_offsets(
             for name, numbers in by_topic(partitions).items()
         ]
         version = peer.version_of(ApiKey.LIST_OFFSETS)
-        request = ListOffsetsRequest(replica_id=-1, isolation_level=int(read_committed), topics=topics)
+        request = ListOffsetsRequest(replica_id=replica_id, isolation_level=int(read_committed), topics=topics)
         if version >= 10:
             request.timeout_ms = TIMEOUT_MS
         response: ListOffsetsResponse = await peer.request(ApiKey.LIST_OFFSETS, request, version)

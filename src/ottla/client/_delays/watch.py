@@ -30,17 +30,17 @@ async def keep_delivering(admin: Admin, targets: Collection[str], started: Calla
     """Deliver the delayed records of topics until the task is cancelled. Raises ``AuthorizationError`` at the start."""
     cluster = admin._cluster  # noqa: SLF001 - not part of the public interface
     for target in targets:
-        await require_mover_rights(cluster, target, reads_target=False)
+        await require_mover_rights(cluster, target)
     started()
     await watch_delay_topics(cluster, {target: partial(deliver_delayed, cluster, target) for target in targets})
 
 
-async def deliver_delayed(cluster: Cluster, target: str, *, first_move: asyncio.Lock | None = None) -> None:
+async def deliver_delayed(cluster: Cluster, target: str) -> None:
     """Move the delayed records of ``target`` until the task is cancelled. Raises ``KafkaError``."""
     # A member that cannot write would keep its levels from those that can.
-    await require_mover_rights(cluster, target, reads_target=False)
+    await require_mover_rights(cluster, target)
     async with moving_producer(cluster) as producer:
-        await Mover(cluster, producer, target, first_move=first_move).run()
+        await Mover(cluster, producer, target).run()
 
 
 async def watch_delay_topics(cluster: Cluster, work: Mapping[str, Work]) -> None:

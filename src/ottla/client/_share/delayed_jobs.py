@@ -24,6 +24,7 @@ from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import is_retriable
 from ottla.client._delays.mover import DELETE_SECONDS, Mover, moving_producer
 from ottla.client._delays.retries import send_retry
+from ottla.client._delays.unfinished import deletable
 from ottla.client._delays.watch import DENIED_SECONDS, Work, deliver_delayed, watch_delay_topics
 from ottla.client._errors import ConfigError
 from ottla.client._probe.shares import read_losses
@@ -32,12 +33,12 @@ from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.membership import ShareMembership
 from ottla.client._share.records import ShareRecord
 from ottla.model import TopicPartition, Uuid
+from ottla.model.delay_moves import without_origin
 from ottla.model.delays import RETRY_HEADER, retry_topic, unwrap_retry
 from ottla.runtime.backoff import Backoff
 from ottla.runtime.supervisor import Supervisor
 from ottla.wire.errors import ErrorCode, KafkaError
 
-FIRST_MOVE_SECONDS: Final = 5.0
 GIVEN_UP_KEPT_MS: Final = 7 * 86_400_000
 """Kafka's default retention. The finished retries behind one that was given up are kept with it, hence a limit."""
 _EMPTY: Final = ((RETRY_HEADER, None),)
@@ -53,7 +54,6 @@ class DelayedJobs:
         self._group_id = fetcher.settings.group_id
         self._producer: Producer | None = None
         self._preparing = asyncio.Lock()
-        self._first_move = asyncio.Lock()
         self._prepared: set[str] = set()
         self._refused_until: dict[str, float] = {}
         """By topic. A topic stays in it from the first refusal to the next stored retry."""
@@ -62,7 +62,7 @@ class DelayedJobs:
     async def __aenter__(self) -> Self:
         work: dict[str, Work] = {}
         for topic in self._fetcher.settings.topics:
-            work[topic] = partial(deliver_delayed, self._cluster, topic, first_move=self._first_move)
+            work[topic] = partial(deliver_delayed, self._cluster, topic)
             work[retry_topic(self._group_id, topic)] = partial(self._receive_retries, topic)
         self._watching = Supervisor().spawn(watch_delay_topics(self._cluster, work), name="delay topics")
         return self
@@ -76,19 +76,6 @@ class DelayedJobs:
         finally:
             if self._producer is not None:
                 await self._producer.close(flush=False)
-
-    @property
-    def is_making_first_move(self) -> bool:
-        return self._first_move.locked()
-
-    async def wait_for_first_move(self) -> None:
-        """Wait until a move that may be a repetition is committed, or seems stuck.
-
-        A job that crashed the worker before that commit would be moved again, with its whole batch, without end.
-        """
-        with suppress(TimeoutError):
-            async with asyncio.timeout(FIRST_MOVE_SECONDS), self._first_move:
-                pass
 
     async def store_retry(
         self, job: ShareRecord[bytes, bytes], *, delay_ms: float, attempts: int = 0, tries: int = 0, crashes: int = 0
@@ -124,9 +111,9 @@ class DelayedJobs:
         if topic not in self._prepared:
             name = retry_topic(self._group_id, topic)
             # A retry that no worker may deliver would wait for ever. The rights show only for topics that exist.
-            await require_mover_rights(self._cluster, name, reads_target=True)
+            await require_mover_rights(self._cluster, name)
             await ensure_delay_topic(self._cluster, await ensure_retry_topic(self._cluster, name, topic))
-            await require_mover_rights(self._cluster, name, reads_target=True)
+            await require_mover_rights(self._cluster, name)
             self._prepared.add(topic)
         if self._producer is None:
             producer = moving_producer(self._cluster)
@@ -138,7 +125,7 @@ class DelayedJobs:
         """Fetch the due retries of a topic's jobs, and move those that wait, until the task is cancelled."""
         name = retry_topic(self._group_id, topic)
         partition = TopicPartition(name, 0)
-        await require_mover_rights(self._cluster, name, reads_target=True)
+        await require_mover_rights(self._cluster, name)
         topic_id = (await ensure_retry_topic(self._cluster, name, topic)).topic_id
         if await self._start_offset(partition) is None:
             await self._initialize(name)
@@ -146,7 +133,7 @@ class DelayedJobs:
         try:
             async with moving_producer(self._cluster) as producer, asyncio.TaskGroup() as group:
                 await self._fix_start_offset(producer, partition)
-                mover = Mover(self._cluster, producer, name, first_move=self._first_move)
+                mover = Mover(self._cluster, producer, name)
                 group.create_task(mover.run(), name=f"mover of {name}")
                 await self._delete_finished(partition)
         finally:
@@ -194,7 +181,11 @@ class DelayedJobs:
             finished = start
 
     async def _first_kept(self, partition: TopicPartition, start: int, end: int) -> int:
-        """Return the first recent offset in a range that the health check names as given up, or else ``end``."""
+        """Return the first offset in a range that is still needed, or else ``end``.
+
+        A mover may search for it, or it is recent and the health check names it as given up.
+        """
+        end = (await deletable(self._cluster, partition.topic, {partition: end}))[partition]
         losses = await read_losses(self._cluster, self._group_id, partition)
         named = [offset for offset in losses.offsets if start <= offset < end]
         if not named:
@@ -215,7 +206,7 @@ def _unwrapped(topic: str, record: ShareRecord) -> ShareRecord | None:
     """Return the job in a record of the retry topic, as it was in ``topic``; None for a record that is no job."""
     if record.headers == _EMPTY:
         return None
-    retry, headers = unwrap_retry(record.headers)
+    retry, headers = unwrap_retry(without_origin(record.headers))
     if retry is None:
         return replace(record, topic=topic)
     return replace(

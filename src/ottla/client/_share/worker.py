@@ -180,8 +180,6 @@ class Worker:
                 self._log.suspect(job, self._schedule.limits)
                 # The jobs before it would be delivered again if it crashed the worker before they are confirmed.
                 await self._flush()
-            if self._delayed.is_making_first_move:
-                await self._delayed.wait_for_first_move()
             if self._discard_if_lost(job):
                 self._forget(job)
                 self._schedule.remove(job, is_settled=False)
