@@ -148,6 +148,29 @@ def test_a_cluster_is_not_copied_into_itself(cluster: Cluster) -> None:
         SourceTester(config, kafka={"bootstrap.servers": cluster.bootstrap})
 
 
+def test_a_mirror_says_that_it_leaves_delayed_jobs_behind(cluster: Cluster, monkeypatch: pytest.MonkeyPatch) -> None:
+    shown: list[str | None] = []
+    monkeypatch.setattr(SourceTaskContext, "waiting", lambda _self, reason, **_: shown.append(reason))
+    config = {
+        "connector.class": "MirrorSourceConnector",
+        "source.cluster.bootstrap.servers": cluster.bootstrap,
+        "topics": ".*mirrored-jobs",
+    }
+    with Admin(cluster.bootstrap) as admin, Producer(cluster.bootstrap) as producer:
+        admin.create_topic("mirrored-jobs", partitions=1)
+        producer.send("mirrored-jobs", b"tomorrow", delay_ms=86_400_000)
+        producer.send("mirrored-jobs", b"now")
+
+    def status(settings: dict[str, str]) -> str | None:
+        with SourceTester(config | settings, kafka={"bootstrap.servers": cluster.bootstrap}, dry_run=True) as mirror:
+            assert [record.value for record in mirror.read(1)] == [b"now"]
+            assert mirror.poll() == []
+        return shown[-1]
+
+    assert "the delayed jobs and waiting retries of mirrored-jobs are not mirrored" in (status({}) or "")
+    assert status({"topics.exclude": "_ottla_delayed_.*,_ottla_retry_.*"}) is None
+
+
 def test_deleted_markers_and_aborted_records_that_a_mirror_has_read_are_no_loss(
     cluster: Cluster, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -13,6 +13,7 @@ from ottla.connect.connectors.mirror.flow import Flow
 from ottla.connect.connectors.mirror.records import offset_sync, read_offset_sync
 from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS
 from ottla.connect.connectors.mirror.translation import OffsetTranslation
+from ottla.model.delays import retry_topic
 
 PARTITION = TopicPartition("orders", 3)
 FILE = {"clusters": "A, B", "A.bootstrap.servers": "a:1", "B.bootstrap.servers": "b:1", "A->B.enabled": "true"}
@@ -35,6 +36,12 @@ def test_internal_topics_and_those_that_came_from_the_target_are_not_mirrored() 
 def test_the_topics_of_health_checks_are_not_mirrored() -> None:
     status = "_ottla_losses _ottla_backups orders-ottla-status"
     assert copies(f"orders {status}", replication_policy_class=IDENTITY_POLICY) == ["orders"]
+
+
+def test_delay_and_retry_topics_are_not_mirrored() -> None:
+    retries = retry_topic("workers", "jobs")
+    names = f"jobs _ottla_delayed_jobs {retries} {retries}_delayed"
+    assert copies(names, replication_policy_class=IDENTITY_POLICY) == ["jobs"]
 
 
 @pytest.mark.parametrize("seed", range(5))

@@ -14,6 +14,7 @@ from ottla.connect.connectors.mirror import settings
 from ottla.connect.connectors.mirror.settings import IDENTITY_POLICY, SETTINGS, Periodic, Side
 from ottla.connect.connectors.own_topics import create_topics, replication_factor
 from ottla.formats.java.regex import Regex
+from ottla.model.delays import belongs_to, queue_of
 from ottla.model.internal_topics import is_status_topic
 
 HEARTBEATS: Final = "heartbeats"
@@ -63,12 +64,21 @@ class Flow:
             topic.startswith(("__", "."))
             or topic.endswith(checkpoints)
             or is_status_topic(topic)
+            # Deletions are not mirrored, so workers in the target would deliver each job that has ever waited.
+            or queue_of(topic) is not None
             or (topic.startswith("mm2") and topic.endswith(internal))
         ):
             return False
         if is_heartbeats and self.config[settings.HEARTBEATS_REPLICATION_ENABLED]:
             return True
         return self.matches(settings.TOPICS, topic) and not self.matches(settings.TOPICS_EXCLUDE, topic)
+
+    def incomplete_queues(self, listed: Collection[str]) -> list[str]:
+        """Return the mirrored topics that have delay or retry topics, unless ``topics.exclude`` names those."""
+        waiting = [name for name in listed if queue_of(name) and not self.matches(settings.TOPICS_EXCLUDE, name)]
+        return sorted(
+            queue for queue in listed if any(belongs_to(name, queue) for name in waiting) and self.mirrors(queue)
+        )
 
     def named_topics(self, listed: Collection[str]) -> list[str]:
         """Return the patterns of ``topics`` that are plain names, and that match none of the ``listed`` topics."""

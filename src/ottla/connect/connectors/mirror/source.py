@@ -139,7 +139,8 @@ class MirrorSource(SourceTask):
         """Read the partitions that exist now, once their copies exist."""
         owned: set[TopicPartition] = set()
         counts = {}
-        topics = [topic for topic in self._source.list_topics() if self._flow.mirrors(topic.name)]
+        listed = self._source.list_topics()
+        topics = [topic for topic in listed if self._flow.mirrors(topic.name)]
         for topic in topics if self._flow.config[settings.ENABLED] else ():
             if numbers := [number for number in topic.partitions if self._context.owns(topic.name, number)]:
                 owned.update(TopicPartition(topic.name, number) for number in numbers)
@@ -149,6 +150,8 @@ class MirrorSource(SourceTask):
         reasons += self._denials({topic.name for topic in topics})
         if reasons:
             self._wait = ("; ".join(reasons[:5]), "stalled")
+        elif queues := self._flow.incomplete_queues([topic.name for topic in listed]):
+            self._wait = (self._delay_warning(queues), "warning")
         else:
             self._wait = (None if topics else f"no topic of the source matches; {ONLY_VISIBLE_TOPICS}", "warning")
         self._context.waiting(self._wait[0], kind=self._wait[1])
@@ -160,6 +163,16 @@ class MirrorSource(SourceTask):
             self._consumer.assign(self._positions)
             names = [f"{partition.topic}-{partition.partition}" for partition in sorted(owned)]
             self._context.set_task_config({"task.assigned.partitions": ",".join(names)})
+
+    def _delay_warning(self, queues: Sequence[str]) -> str | None:
+        """Return the status for queues with delayed jobs. Each is named by the task of its first partition."""
+        own = [queue for queue in queues if self._context.owns(queue)]
+        if not own or not self._flow.config[settings.ENABLED]:
+            return None
+        return (
+            f"the delayed jobs and waiting retries of {', '.join(own[:5])} are not mirrored; "
+            "to accept that, add _ottla_delayed_.* and _ottla_retry_.* to topics.exclude"
+        )
 
     def _check_source(self) -> None:
         """Show a stall while the source cluster, or the leader of a mirrored partition, is not available."""
