@@ -353,6 +353,8 @@ def test_delayed_jobs_that_do_not_return_with_their_queue_are_named(
     delete(admin, topic, f"_ottla_delayed_{topic}")
     done = ottla("backup", "restore-topic", vault, topic, "--yes")
     assert f"the delayed jobs and waiting retries of {topic} are not restored" in done.stdout.decode()
+    refused = ottla("backup", "restore-topic", vault, f"_ottla_delayed_{topic}", "--yes", code=1)
+    assert f"`ottla backup restore --topic {topic}`" in refused.stderr.decode()
     data = tmp_path / "restored"
     ottla("backup", "restore", vault, "--topic", topic, "--data", str(data))
     assert any(b"tomorrow" in segment.read_bytes() for segment in data.glob(f"**/_ottla_delayed_{topic}-*/*.log"))

@@ -8,7 +8,7 @@ from typing import Final
 
 from ottla.backup.layout import APPLICATION_TOPIC, TopicSelection
 from ottla.model.counts import count_text
-from ottla.model.delays import queue_of
+from ottla.model.delays import belongs_to, queue_of
 from ottla.model.internal_topics import INTERNAL_TOPICS, TRANSACTION_STATE
 from ottla.operations.findings import shown_names
 from ottla.services.state_topics import is_state_topic
@@ -46,11 +46,11 @@ def selection_omissions(selection: TopicSelection, names: Collection[str]) -> li
         sentence = f"The backup's selection ({selection_text(selection)}) leaves out {topics}."
         if TRANSACTION_STATE in names:
             sentence += " A transaction that also wrote to them is whole in the other topics."
-        omissions.append(" ".join([sentence, *consequences_without(excluded)]))
+        omissions.append(" ".join([sentence, *consequences_without(excluded, set(names).difference(excluded))]))
     return omissions
 
 
-def consequences_without(topics: Collection[str]) -> list[str]:
+def consequences_without(topics: Collection[str], kept: Collection[str]) -> list[str]:
     """Return a sentence for each kind of job that keeps its state in topics that a backup or a restore leaves out."""
     sentences = []
     if any(map(is_state_topic, topics)):
@@ -58,6 +58,9 @@ def consequences_without(topics: Collection[str]) -> list[str]:
     internal = sorted(name for name in topics if APPLICATION_TOPIC.fullmatch(name) and not is_state_topic(name))
     if internal:
         sentences.append(f"Streams applications cannot continue without their state in {shown_names(internal)}.")
+    waiting = [name for name in topics if queue_of(name) is not None]
+    if queues := sorted(queue for queue in kept if any(belongs_to(name, queue) for name in waiting)):
+        sentences.append(f"That leaves out the delayed records or waiting retries of {shown_names(queues)}.")
     return sentences
 
 

@@ -12,6 +12,7 @@ from typing import Final
 
 from ottla.backup.create.settings import TopicSettings
 from ottla.backup.create.source import Topics
+from ottla.model.delays import is_delay_topic
 from ottla.model.internal_topics import CONSUMER_OFFSETS, SHARE_GROUP_STATE, is_sql_command_topic
 
 # Only a service's configuration has the names of its topics. An ordinary topic that matches merely has its cut a
@@ -39,6 +40,9 @@ def stage_of(name: str, settings: TopicSettings) -> Stage:
         # After the groups, so that each partition that a share group lists as initialized has its state.
         return Stage.CONNECTOR_OFFSETS
     if is_sql_command_topic(name):
+        return Stage.DEFINITIONS
+    if is_delay_topic(name):
+        # After its target, so that no delivered job is restored without the record from which it was copied.
         return Stage.DEFINITIONS
     if settings.is_compacted or settings.is_denied:
         if _OFFSETS.search(name):

@@ -4,6 +4,7 @@ from collections import defaultdict
 from collections.abc import Callable, Iterable, Iterator
 from typing import Final
 
+from ottla.backup.cut.delay_moves import add_commit
 from ottla.groups.records import CommittedOffset, MessageRecord, OffsetKey, OffsetRecord, decode_record
 from ottla.records.batch import BatchHeader
 from ottla.records.control import read_end_transaction
@@ -11,6 +12,8 @@ from ottla.records.reader import Record, read_records
 
 _OFFSET_KEY_TYPES: Final = (b"\x00\x00", b"\x00\x01")
 _SHARE_PARTITIONS_KEY_TYPE: Final = b"\x00\x0f"
+_OF_MOVERS: Final = b"_ottla_"
+"""A part of the key of each commit of a delay topic's movers."""
 
 
 class GroupOffsetsReader:
@@ -18,6 +21,8 @@ class GroupOffsetsReader:
 
     def __init__(self, on_share_partitions: Callable[[MessageRecord, int], None]) -> None:
         """``on_share_partitions`` gets each record that lists the partitions of a share group, and its offset."""
+        self.later_moves: dict[OffsetKey, CommittedOffset] = {}
+        """The moves of delayed jobs that began after the certain offset."""
         self._on_share_partitions = on_share_partitions
         self._latest: dict[bytes | None, Record] = {}
         self._in_transaction: set[bytes | None] = set()
@@ -43,6 +48,10 @@ class GroupOffsetsReader:
                 decoded = decode_record(record.key or b"", record.value)
                 if isinstance(decoded, MessageRecord):
                     self._on_share_partitions(decoded, record.offset)
+        else:
+            records = _of_types(read_records(batch), *_OFFSET_KEY_TYPES)
+            for key, committed in _decoded(record for record in records if _OF_MOVERS in (record.key or b"")):
+                add_commit(self.later_moves, key, committed)
 
     def restore_transaction(self, marker_offset: int) -> None:
         self._apply(self._undecided.pop(marker_offset, []), in_transaction=True)

@@ -18,6 +18,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.backup.cut.delay_moves import any_moves, with_moves
 from ottla.backup.cut.errors import CutError, UndecidedError
 from ottla.backup.cut.group_offsets import GroupOffsetsReader
 from ottla.backup.cut.partition_plan import NewMarker, PartitionPlan
@@ -99,7 +100,7 @@ class Planner:
                 partition: settled.get(partition) or self._partition_plan(partition, end, transactions)
                 for partition, end in ends.items()
             },
-            group_offsets=group_offsets,
+            group_offsets=with_moves(group_offsets, self._later_moves(), ends),
             share_progress=share_progress,
             next_producer_id=highest_producer_id + _PRODUCER_ID_GAP,
             deviations=deviations,
@@ -189,6 +190,13 @@ class Planner:
         offsets = {key: committed for key, committed in offsets.items() if key.group_id not in fallback.groups}
         offsets.update(fallback.group_offsets)
         return {key: committed for key, committed in offsets.items() if self._is_of_restored_topic(key, committed)}
+
+    def _later_moves(self) -> dict[OffsetKey, CommittedOffset]:
+        if not self._group_readers:
+            starts = {partition: scan.state.start_offset for partition, scan in self._scans.items()}
+            return any_moves(starts, self._target.moment_ms)
+        moves = (move for reader in self._group_readers.values() for move in reader.later_moves.items())
+        return {key: committed for key, committed in moves if self._is_of_restored_topic(key, committed)}
 
     def _is_of_restored_topic(self, key: OffsetKey, committed: CommittedOffset) -> bool:
         """Return False for an offset of a deleted topic, which a coordinator may keep after the name is used again."""

@@ -53,7 +53,7 @@ async def select(store: BackupStore, journal: Journal, at_ms: int | None, patter
                 "For a deleted topic, give --at a time before the deletion."
             )
             raise BackupError(f"no topic of that moment matches {pattern!r}", fix)
-    return Selection(target=target, omissions=_left_out(sorted(topics.keys() - kept)))
+    return Selection(target=target, omissions=_left_out(sorted(topics.keys() - kept), kept))
 
 
 async def _target(
@@ -115,8 +115,8 @@ async def _schema_topics(store: BackupStore, journal: Journal, topics: Collectio
     return found.named(Role.SCHEMAS)
 
 
-def _left_out(names: list[str]) -> tuple[str, ...]:
+def _left_out(names: list[str], kept: Collection[str]) -> tuple[str, ...]:
     if not names:
         return ()
     sentence = f"--topic leaves out {count_text(len(names), 'topic')}: {shown_names(names)}."
-    return (" ".join([sentence, *consequences_without(names)]),)
+    return (" ".join([sentence, *consequences_without(names, kept)]),)

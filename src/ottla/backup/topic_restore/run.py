@@ -24,7 +24,7 @@ from ottla.backup.topic_restore.moments import TopicHistories
 from ottla.backup.topic_restore.schemas import Registry, TopicSchemas, stored_registry
 from ottla.backup.topic_restore.source import Source, cut_source
 from ottla.backup.topic_restore.topic import OnProgress, TopicRestore
-from ottla.model.delays import belongs_to
+from ottla.model.delays import belongs_to, queue_of
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.operations.findings import shown_names
 from ottla.operations.rows import SeekRow
@@ -91,6 +91,11 @@ async def prepare_restore(
     if internal := sorted(INTERNAL_TOPICS.intersection((*request.names, *request.names.values()))):
         fix = "`ottla backup restore` restores a whole cluster."
         raise BackupError(f"only a broker can write {shown_names(internal)}", fix)
+    for name in (*request.names, *request.names.values()):
+        if (queue := queue_of(name)) is not None:
+            # The progress of movers and workers does not hold for the new offsets, so jobs would be repeated.
+            fix = f"`ottla backup restore --topic {queue}` writes a data directory that has them."
+            raise BackupError(f"{name} is for delayed jobs or retries, which a running cluster cannot take back", fix)
     journal = await store.read_journal(skip_damaged=True)
     histories = TopicHistories(journal.points, list(request.names))
     destinations = {
