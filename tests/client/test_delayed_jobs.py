@@ -174,7 +174,7 @@ def test_movers_that_end_in_the_middle_of_their_moves_repeat_no_job(
 
 
 def test_the_copies_of_an_unfinished_move_are_not_deleted_before_they_are_found(
-    bootstrap: str, run: Run, monkeypatch: pytest.MonkeyPatch
+    bootstrap: str, run: Run, cluster_kind: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """The copy of a retry passes a lower level and the retry topic, while its own level has no mover."""
     queue = WorkQueue(bootstrap)
@@ -201,7 +201,10 @@ def test_the_copies_of_an_unfinished_move_are_not_deleted_before_they_are_found(
                 assert await stored(admin, name, 0) == 2
                 await admin.delete_records({TopicPartition(name, 9): 1})
             async with working(queue.consumer()):
-                while await stored(admin, name, 0) or await stored(admin, target):
+                while await stored(admin, name, 0):
+                    await asyncio.sleep(0.02)
+                # Apache Kafka's stored start offset can stay behind the last acknowledgements.
+                while cluster_kind == "ottla" and await stored(admin, target):
                     await asyncio.sleep(0.02)
 
     run(main())
