@@ -11,7 +11,7 @@ import threading
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import suppress
+from contextlib import AsyncExitStack, suppress
 from itertools import islice
 from typing import Any
 
@@ -27,6 +27,7 @@ from ottla.client import (
     ErrorCode,
     GroupDescription,
     KafkaError,
+    Producer,
     RejectRecord,
     ShareGroupOffset,
     TopicPartition,
@@ -328,6 +329,37 @@ def test_an_outage_with_more_restarts_than_deliveries_costs_only_the_poison_job(
     assert caplog.text.count("gave up") == 1
     assert "back at full concurrency" in caplog.text
     assert dead_letters(queue, 1)[0]["__dlq.errors.exception.message"] == b"poison"
+
+
+def test_a_worker_with_a_failed_job_gets_its_share_of_a_trickle(
+    bootstrap: str, run: Run, caplog: pytest.LogCaptureFixture
+) -> None:
+    """Only the successes of that worker prove the failure, and the other workers could take each job first."""
+    queue = WorkQueue(bootstrap, [0])
+    done: Counter[int] = Counter()
+
+    async def work(number: int, stack: AsyncExitStack) -> None:
+        async def handle(record: Any) -> None:
+            if record.value == 0:
+                raise LookupError("poison")
+            done[number] += 1
+
+        consumer = await stack.enter_async_context(queue.consumer(fetch_max_wait_ms=2000))
+        working = asyncio.create_task(consumer.run(handle, retry_backoff_ms=60_000))
+        stack.push_async_callback(asyncio.wait_for, working, None)
+        stack.callback(consumer.stop)
+
+    async def main() -> None:
+        async with AsyncExitStack() as stack, Producer(bootstrap) as producer:
+            for number in range(3):
+                await work(number, stack)
+            await until(lambda: "the handler failed" in caplog.text)
+            while min(done[number] for number in range(3)) < 15:
+                assert done.total() < 400, done
+                await producer.send(queue.topic, b"1")
+                await asyncio.sleep(0.05)
+
+    run(main())
 
 
 def test_a_lone_job_uses_only_attempts_that_were_set(

@@ -19,7 +19,7 @@ from ottla.client._share.membership import Assignment
 from ottla.client._share.outcomes import Outcomes
 from ottla.client._share.records import ShareRecord
 from ottla.client._share.requests import ShareSettings
-from ottla.client._share.session import SHORT_WAIT_MS, TURN_WAIT_MS, ShareSession
+from ottla.client._share.session import RENEWAL_CHECKS, SHORT_WAIT_MS, TURN_WAIT_MS, ShareSession
 from ottla.model import Uuid
 from ottla.runtime.futures import wait_for
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -41,6 +41,8 @@ class ShareFetcher:
         self.outcomes = Outcomes(settings.group_id)
         self.active_at = -inf
         """When the program last asked for records, on the loop's clock; infinite while a worker runs."""
+        self.is_handling = True
+        """False while the program only keeps its records locked, so that no acknowledgement is to be expected."""
         self._assignment: Assignment = frozenset()
         self._sources: dict[str, Uuid] = {}
         """The topics that are fetched without an assignment, by name."""
@@ -164,13 +166,16 @@ class ShareFetcher:
 
     def fetch_wait_ms(self) -> int:
         """Return how long a fetch may wait, so that it holds up neither an acknowledgement nor another leader."""
-        if self._holds_locks():
-            return SHORT_WAIT_MS
+        wait_ms = self.settings.max_wait_ms
+        if (lock_seconds := self.lock_seconds()) is not None:
+            if self.is_handling or self.buffer:
+                return SHORT_WAIT_MS
+            wait_ms = min(wait_ms, int(1000 * lock_seconds / (2 * RENEWAL_CHECKS)))
         if self._leader_count() <= 1:
-            return self.settings.max_wait_ms
+            return wait_ms
         if not self._is_idle():
             return SHORT_WAIT_MS
-        return self.settings.max_wait_ms if self._leader_count() <= self._demand else TURN_WAIT_MS
+        return wait_ms if self._leader_count() <= self._demand else TURN_WAIT_MS
 
     def may_renew(self) -> bool:
         """Return False if the program seems to be stuck, so that other members get its buffered records."""
@@ -226,9 +231,6 @@ class ShareFetcher:
             for topic_id, number in partitions
             if (topic := self.cluster.topic_by_id(topic_id)) is not None
         ]
-
-    def _holds_locks(self) -> bool:
-        return any(session.ledger.holds_locks for session in self._sessions.values())
 
     def _is_idle(self) -> bool:
         return asyncio.get_running_loop().time() - self._worked_at > IDLE_SECONDS

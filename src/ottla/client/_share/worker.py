@@ -109,6 +109,7 @@ class Worker:
             self._stopping.clear()
             fetcher.record_limit = record_limit
             fetcher.active_at = -inf
+            fetcher.is_handling = True
             await self._dead_letters.close()
         await fetcher.flush()
 
@@ -168,6 +169,7 @@ class Worker:
         for job in plan.put_back:
             self._fetcher.buffer.append((job.lock, job.record))
         self._log.outage(self._schedule.is_probing, self._schedule.limits, now)
+        self._fetcher.is_handling = bool(self._handlers or self._handovers)
         self._fetcher.want(plan.demand)
         return plan.wake_at - now
 
