@@ -14,7 +14,7 @@ import pytest
 
 from harness import clusters, names
 from harness.command import Ottla
-from harness.processes import children, end, is_running, spawn, wait_until
+from harness.processes import children, end, free_port, is_running, spawn, wait_until
 from ottla.client.sync import Admin, Consumer, Producer
 
 HANDLERS = """
@@ -114,6 +114,18 @@ def test_a_job_from_before_the_first_worker_is_finished_after_a_signal(
         assert process.communicate(timeout=60)[0] == b"done wait\n"
         assert process.returncode == 0
     wait_until(lambda: queue.lag() == 0, seconds=60, what="the acknowledgement")
+
+
+@pytest.mark.parametrize("options", [[], ["--processes=1"]], ids=["threads", "processes"])
+def test_a_job_that_needs_an_unreachable_registry_spends_no_attempt(queue: Queue, options: list[str]) -> None:
+    queue.send("first", b"\0\0\0\0\1\2a", "second")
+    registry = f"--registry=http://127.0.0.1:{free_port()}"
+    with queue.worker("handlers:blocking", registry, "--max-attempts=1", *options):
+        queue.wait_for("log", "schema cannot be fetched")
+        queue.send("third")
+        queue.wait_for("begun", "third")
+        assert "gave up" not in queue.text("log")
+        assert queue.lag()
 
 
 def test_a_child_fails_only_its_own_job(ottla: Ottla, queue: Queue) -> None:

@@ -1,7 +1,7 @@
 """Finds the function that a command line names, and calls it with the argument that its annotation asks for.
 
 A job is decoded for each attempt, in the slot that runs it. So a failed attempt cannot change the next one's argument,
-a child process gets only bytes, and an outage of the registry counts like that of any other dependency.
+a child process gets only bytes, and an outage of the registry spends no attempt.
 """
 
 import asyncio
@@ -20,7 +20,9 @@ from ottla.cli.records.schema_values import registry_client
 from ottla.cli.user_modules import import_source, split_target
 from ottla.cli.work.decoding import Decoder
 from ottla.client import ConsumerRecord, ShareRecord
+from ottla.client._internal import DependencyError
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
+from ottla.formats.registry_client import RegistryClientError
 
 
 class HandlerSource(Struct, frozen=True, kw_only=True):
@@ -141,4 +143,9 @@ def _annotation(function: Callable[..., Any]) -> Any:
 
 
 def _decoded(decoder: Decoder, record: ShareRecord, data: bytes | None) -> Any:
-    return None if data is None else decoder.decode(record.topic, data, record.headers)
+    try:
+        return None if data is None else decoder.decode(record.topic, data, record.headers)
+    except RegistryClientError as error:
+        if error.retriable or error.fatal:
+            raise DependencyError(f"the job's schema cannot be fetched: {error}") from error
+        raise  # The registry has no such schema.

@@ -21,7 +21,7 @@ from ottla.client._share.dead_letters import DeadLetters
 from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
 from ottla.client._share.evidence import Blame
-from ottla.client._share.failures import Failure, TypeMismatch, involves_io
+from ottla.client._share.failures import DependencyError, Failure, TypeMismatch, involves_io
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.jobs import Job, Limits, Origin
 from ottla.client._share.ledger import AckType, Lock
@@ -265,6 +265,8 @@ class Worker:
             self._failed(job, error, Blame.TYPE)
         elif isinstance(error, RejectRecord):
             self._reject(job, error)
+        elif isinstance(error, DependencyError):
+            self._failed(job, error, Blame.DEPENDENCY)
         elif isinstance(error, ChildProcessError):
             self._failed(job, error, Blame.CRASH)
         else:

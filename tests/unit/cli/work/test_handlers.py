@@ -18,6 +18,7 @@ from ottla.cli.commands.work import CONCURRENCY, command
 from ottla.cli.work.decoding import NoRegistryError
 from ottla.cli.work.handlers import Handler, HandlerSource, load_handler
 from ottla.client import RejectRecord, ShareConsumer, ShareRecord
+from ottla.client._internal import DependencyError
 from ottla.formats import serde_of
 from ottla.formats.registry.cache import SchemaCache
 from ottla.formats.registry_client import RegistryClientError
@@ -156,7 +157,7 @@ async def test_a_job_is_not_rejected_for_want_of_a_registry(monkeypatch: pytest.
         await typed.call_async(record(b"\0\0\0\1\0"))
     with monkeypatch.context() as patch:
         patch.setattr(REGISTRY, "schema", refuse)
-        with pytest.raises(RegistryClientError, match="down"):
+        with pytest.raises(DependencyError, match="down"):
             await typed.call_async(job)
     await typed.call_async(job)
     assert jobs == [Fine(3)]
