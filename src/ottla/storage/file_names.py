@@ -14,6 +14,8 @@ TXN_INDEX_SUFFIX: Final = ".txnindex"
 SNAPSHOT_SUFFIX: Final = ".snapshot"
 KEY_INDEX_SUFFIX: Final = ".keys"
 """Ottla's own (``keys/runs``). Apache Kafka ignores these files."""
+ERASING_FILE: Final = "erasing"
+"""Ottla's own, and empty. While it is in a partition's directory, the log keeps its key index whatever its settings."""
 SEGMENT_SUFFIXES: Final = (LOG_SUFFIX, OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 INDEX_SUFFIXES: Final = (OFFSET_INDEX_SUFFIX, TIME_INDEX_SUFFIX, TXN_INDEX_SUFFIX)
 

@@ -104,6 +104,8 @@ class Log:
         """Set while the log is being cleaned. Retention deletes no segments during that time."""
         self.key_index: KeyIndex | None = None
         """Set by ``LogStore.update_key_index`` while a log with ``ottla.key.index`` serves its partition."""
+        self.is_erasing = loaded.is_erasing
+        """Whether an erasure may be unfinished. It needs the key index, even if the topic no longer has the setting."""
         self.segments: list[Segment] = loaded.segments
         self.producers.recall = partial(earlier_batches, self.segments)
         self._bases = [segment.base_offset for segment in loaded.segments]

@@ -392,12 +392,16 @@ class LogStore:
         return min(candidates, key=lambda directory: (directory.reserve.space.is_full, counts[directory.path]))
 
     def update_key_index(self, log: Log) -> None:
-        """Open the key index of a serving log, or delete it, as the log's configuration says."""
+        """Open the key index of a serving log, or delete it, as the log's configuration and its erasures require."""
         if log.failure is not None:
             return
-        if log.config.key_index and log.key_index is None:
-            log.key_index = self._require_key_indexes().open(log)
-        elif not log.config.key_index and log.key_index is not None:
+        is_needed = log.config.key_index or log.is_erasing
+        if is_needed and log.key_index is None:
+            indexes = self._require_key_indexes()
+            log.key_index = indexes.open(log)
+            if log.is_erasing:
+                indexes.found_erasure()
+        elif not is_needed and log.key_index is not None:
             log.key_index.drop(0, log.log_end_offset)
             log.key_index.close()
             log.key_index = None

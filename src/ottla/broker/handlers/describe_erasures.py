@@ -1,14 +1,15 @@
 """DescribeErasures (20302), version 0: how far this broker's replicas have applied erasures. Only Ottla has this API.
 
 Behaviour:
-- Every online replica of the named topics, or of all topics, is listed if it has a key index. No key is named.
+- Every online replica of the named topics, or of all topics, is listed if it has a key index, or has dropped it
+  after its last erasure. No key is named.
 - ``peers`` has the other replicas that may have unfinished erasures. A client uses that for those that do not answer,
   or have not fetched the last marker.
 """
 
 from msgspec import Struct
 
-from ottla.broker.logs.eraser import INDEX_IS_OFF, Replica
+from ottla.broker.logs.eraser import Replica
 from ottla.broker.parts import Erasures
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.server.request_context import RequestContext
@@ -40,7 +41,7 @@ class DescribeErasuresHandler(Struct, frozen=True, kw_only=True):
             topic=topic,
             partition_index=index,
             is_leader=replica.partition.is_leader,
-            is_indexed=replica.log.key_index is not None and replica.index.ready,
+            is_indexed=replica.log.key_index is None or replica.index.ready,
             unfinished=len(unfinished),
             has_records=progress.has_records,
             peers=self._peers(replica, now_ms),
@@ -76,8 +77,6 @@ def _reason(replica: Replica, now_ms: int) -> str:
     """Return what the oldest unfinished erasure waits for."""
     partition = replica.partition
     oldest = replica.progress.unfinished[0]
-    if replica.log.key_index is None:
-        return INDEX_IS_OFF
     if replica.obstacle is not None:
         return replica.obstacle
     if oldest.offset + 1 >= partition.high_watermark:

@@ -3,6 +3,8 @@
 A round looks the erased keys up in the key index. If it finds records, the cleaner rewrites their segments, and the
 next round looks again. An erasure advances only with a round that finds none, and no other file that may have them.
 So a crash, a truncation or a move needs no handling: what is left is found again.
+
+A log keeps its key index until its erasures are finished, also if the topic's setting is switched off.
 """
 
 import asyncio
@@ -21,7 +23,13 @@ from ottla.runtime.logging import get_logger
 from ottla.storage.compaction.cleaner_protocol import Erasing
 from ottla.storage.compaction.erasable import erasing_job, segments_below_start, segments_of
 from ottla.storage.errors import KeyIndexNotReady
-from ottla.storage.file_names import CLEANED_SUFFIX, DELETED_SUFFIX, marked_directory, parse_marked_directory
+from ottla.storage.file_names import (
+    CLEANED_SUFFIX,
+    DELETED_SUFFIX,
+    ERASING_FILE,
+    marked_directory,
+    parse_marked_directory,
+)
 from ottla.storage.keys.index import KeyIndex
 from ottla.storage.log import Log
 from ottla.storage.log_store import LogStore
@@ -33,7 +41,6 @@ CHECK_SECONDS: Final = 1.0
 CHECKS_PER_DEADLINE: Final = 16
 PAUSE_FACTOR: Final = 4
 """The pause after a rewrite, in multiples of its duration. The erasures that arrive meanwhile share the next one."""
-INDEX_IS_OFF: Final = "the topic no longer has ottla.key.index=true"
 
 
 class Replica:
@@ -47,13 +54,16 @@ class Replica:
         self.obstacle: str | None = None
         """Why the last round has not succeeded."""
         self.next_rewrite_ms = 0
+        self.has_erasing_file = False
         self._truncations = self.log.truncations
 
     @property
     def is_current(self) -> bool:
         partition = self.partition
         is_same_log = partition.log is self.log and self.log.truncations == self._truncations
-        return is_same_log and not partition.is_offline and self.log.key_index in (self.index, None)
+        # A replica that has finished still says so when its index is gone.
+        has_index = self.log.key_index is self.index or (self.log.key_index is None and not self.progress.unfinished)
+        return is_same_log and not partition.is_offline and has_index
 
 
 class Eraser:
@@ -102,7 +112,8 @@ class Eraser:
         pauses = []
         async for partition in self._partitions.in_turns():
             index = partition.log.key_index
-            if (index is None or not index.erasures) and partition.topic_partition not in self._replicas:
+            has_erasures = partition.log.is_erasing or (index is not None and bool(index.erasures))
+            if not has_erasures and partition.topic_partition not in self._replicas:
                 continue
             if (replica := self.replica_of(partition)) is not None:
                 await self._advance(replica)
@@ -124,16 +135,36 @@ class Eraser:
             high_watermark=partition.high_watermark,
             last_stable_offset=partition.last_stable_offset,
         )
-        if due is None:
-            replica.obstacle = None
-            return
         try:
-            await self._run_round(replica, due)
+            await self._hold_index(replica)
+            if due is None:
+                replica.obstacle = None
+            else:
+                await self._run_round(replica, due)
+            self._release_index(replica)
         except (CannotClean, KeyIndexNotReady, KafkaError, OSError) as error:
             obstacle = error.message if isinstance(error, KafkaError) else str(error)
             if obstacle != replica.obstacle:
                 log.info("erasure put off", partition=partition.topic_partition, reason=obstacle)
             replica.obstacle = obstacle
+
+    async def _hold_index(self, replica: Replica) -> None:
+        """Keep the key index of a log with unfinished erasures, also beyond a restart."""
+        held = replica.log
+        if replica.progress.unfinished and not replica.has_erasing_file:
+            held.is_erasing = True
+            path = os.path.join(held.directory, ERASING_FILE)
+            await asyncio.to_thread(held.disk.replace_file, path, b"", durable=True)
+            replica.has_erasing_file = True
+
+    def _release_index(self, replica: Replica) -> None:
+        held = replica.log
+        # An index that is being built may lack erasures.
+        if held.is_erasing and replica.is_current and replica.index.ready and not replica.progress.unfinished:
+            held.disk.unlink_if_exists(os.path.join(held.directory, ERASING_FILE))
+            held.is_erasing = False
+            replica.has_erasing_file = False
+            self._store.update_key_index(held)
 
     async def _run_round(self, replica: Replica, due: Round) -> None:
         if offsets := await self._find(replica, due):
@@ -174,8 +205,6 @@ class Eraser:
     def _check(self, replica: Replica) -> None:
         if not replica.is_current:
             raise CannotClean("the log was truncated, moved or taken offline")
-        if replica.log.key_index is None:
-            raise CannotClean(INDEX_IS_OFF)
         # An index that is being built may lack erasures.
         replica.index.require_ready()
 

@@ -251,6 +251,7 @@ class ReplicaMoves:
             future.log_start_offset = source.log_start_offset
             future.epochs.replace(source.epochs.entries)
         future.config = source.config
+        future.is_erasing = source.is_erasing
         if future.recovery_point < future.log_end_offset:
             future.flush()
         self._store.future_logs.replace(future, now_ms=now_ms)

@@ -139,7 +139,7 @@ class AppendGroup:
         self._now_ms = 0
         self._rules = state.rules(log.config, origin)
         self._leader_epoch = ledger.leader_epoch
-        self._has_conditions = log.key_index is not None and origin is Origin.CLIENT
+        self._has_conditions = log.key_index is not None and log.config.key_index and origin is Origin.CLIENT
         self._has_enough_replicas = False
         self._end_offset = log.log_end_offset
         self._batches: list[memoryview] = []
@@ -275,6 +275,6 @@ def duplicate_result(duplicate: Duplicate, log: Log) -> AppendResult:
     that it got then, or else the producer's own."""
     result = AppendResult(duplicate.base_offset, duplicate.last_offset, log.log_start_offset)
     result.log_append_time = duplicate.timestamp
-    result.needs_acks_all = log.key_index is not None
+    result.needs_acks_all = log.config.key_index
     result.duplicate = True
     return result

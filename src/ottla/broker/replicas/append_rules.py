@@ -90,6 +90,6 @@ def marker_batch(marker: Marker, now_ms: int) -> memoryview:
 
 def require_key_index(log: Log) -> None:
     """Raise ``KafkaError(INVALID_CONFIG)`` unless the log has a key index."""
-    if log.key_index is None:
+    if log.key_index is None or not log.config.key_index:
         topic = log.topic_partition.topic
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"The topic {topic} has no key index: set ottla.key.index=true")

@@ -226,6 +226,7 @@ class KeyIndex:
     def _add_erasures(self, erasures: Sequence[Erasure]) -> None:
         if erasures:
             self.erasures.add(erasures)
+            self._log.is_erasing = True
             self._scheduler.found_erasure()
 
     def _rebuild(self, part: Part, reason: Exception) -> None:

@@ -29,6 +29,7 @@ class Source(Protocol):
     config: LogConfig
     segments: list[Segment]
     log_end_offset: int
+    is_erasing: bool
 
     @property
     def local_start_offset(self) -> int: ...

@@ -22,6 +22,7 @@ class _SingleSegment(Struct, kw_only=True):
     segments: list[Segment]
     local_start_offset: int
     log_end_offset: int
+    is_erasing: bool = False
 
 
 def stage_runs(disk: Disk, cleaned: Segment, end_offset: int, on_step: Callable[[], None]) -> None:

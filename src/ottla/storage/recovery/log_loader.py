@@ -40,6 +40,7 @@ from ottla.storage.directories.checkpoint_files import MalformedFile
 from ottla.storage.disk import Disk
 from ottla.storage.errors import CorruptLogError
 from ottla.storage.file_names import (
+    ERASING_FILE,
     FILLER,
     INDEX_SUFFIXES,
     LEADER_EPOCH_CHECKPOINT,
@@ -92,6 +93,7 @@ class LoadedLog(Struct, kw_only=True):
     recovery_point: int
     bytes_cut: int = 0
     unsynced: list[str] = []
+    is_erasing: bool = False
 
 
 class Verdict(Struct, frozen=True, kw_only=True):
@@ -322,6 +324,7 @@ class _Loader:
             recovery_point=end if clean else min(self.hints.recovery_point, end),
             bytes_cut=self.bytes_cut,
             unsynced=self.unsynced,
+            is_erasing=ERASING_FILE in self.sizes,
         )
 
     # Files -----------------------------------------------------------------------------------------------------------
