@@ -206,6 +206,51 @@ def test_the_snapshot_is_erased_with_the_events(
     assert files_with(data, [person]) == []
 
 
+@pytest.mark.parametrize("restarts", [False, True])
+def test_an_erasure_goes_on_when_the_index_is_switched_off(
+    broker: OttlaNode, data: Path, indexed_topic: Callable[..., str], person: bytes, restarts: bool
+) -> None:
+    topic = indexed_topic(1, {})
+    with Admin(broker.bootstrap) as admin, Producer(broker.bootstrap) as producer:
+        producer.send(topic, b"private", key=person)
+        admin.erase_key(topic, person)
+        configure(admin, topic, {"ottla.key.index": "false"})
+        wait_erased(admin, topic, remaining=("tombstones",))
+    if restarts:
+        broker.stop()
+        broker.start()
+    with Admin(broker.bootstrap) as admin:
+        wait_until(
+            lambda: any(status.topic == topic for status in admin.describe_erasures()),
+            seconds=SECONDS,
+            what="the report",
+        )
+        with pytest.raises(UnsupportedError, match="no key index"):
+            admin.latest_record(topic, person)
+        configure(admin, topic, SHORT_DEADLINE)
+        wait_erased(admin, topic)
+    assert files_with(data, [person]) == []
+    wait_until(
+        lambda: not [*data.glob(f"*/{topic}-0/erasing"), *data.glob(f"*/{topic}-0/*.keys")],
+        seconds=SECONDS,
+        what="no index",
+    )
+
+
+def test_deleting_the_events_deletes_their_snapshots(
+    admin: Admin, bootstrap: str, indexed_topic: Callable[..., str], tmp_path: Path
+) -> None:
+    topic = indexed_topic(1, {})
+    with EventStore(bootstrap, topic, state=int, fold=lambda count, _: count + 1) as store:
+        store.load_state(b"ann")
+    ottla = Ottla(bootstrap, tmp_path)
+    assert f"{topic}-ottla-snapshots is deleted too".encode() in ottla("topic", "delete", topic, code=2).stderr
+    ottla("topic", "delete", topic, "--yes")
+    wait_until(
+        lambda: not any(topic in each.name for each in admin.list_topics()), seconds=SECONDS, what="the deletion"
+    )
+
+
 def test_the_snapshot_topic_gets_the_deadline_of_the_events(bootstrap: str, indexed_topic: Callable[..., str]) -> None:
     topic = indexed_topic(1, {"ottla.erasure.deadline.ms": "3600000"})
     with EventStore(bootstrap, topic, state=int, fold=lambda count, _: count + 1) as store:

@@ -390,7 +390,7 @@ def deliver(names: Sequence[str], *, connection: Connection) -> None:
 @yes_option
 @connection_options
 def delete(names: Sequence[str], *, yes: bool, connection: Connection) -> int:
-    """Delete topics and all their records, also the delayed ones and the stored retries.
+    """Delete topics and all their records, also the delayed ones, the stored retries and an event store's snapshots.
 
     Shows a preview and asks for confirmation. A PATTERN (wildcards * and ?) skips the state topics of the schema
     registry, Connect, SQL and tiered storage.
@@ -504,11 +504,11 @@ def _with(topic: "TopicMetadata", partitions: "Mapping[int, PartitionMetadata]")
 
 async def _backlogs(connection: Connection, names: Sequence[str]) -> list[str]:
     from ottla.operations.changes.backlogs import backlog_warnings
-    from ottla.operations.changes.deletions import topics_of_queues
+    from ottla.operations.changes.deletions import companion_topics
 
     async with connection.admin() as admin:
         warnings = [f"{topic}: {warning}" for topic, warning in await backlog_warnings(admin, names)]
-        return warnings + [f"{name} is deleted too." for name in await topics_of_queues(admin, names)]
+        return warnings + [f"{name} is deleted too." for name in await companion_topics(admin, names)]
 
 
 async def _delete(connection: Connection, names: Sequence[str]) -> "dict[str, KafkaError | None]":

@@ -1,22 +1,25 @@
-"""Deletes topics and groups together with their delayed jobs and stored retries."""
+"""Deletes topics and groups together with their delayed jobs, stored retries and snapshots."""
 
 from collections.abc import Collection
 
 from ottla.client import Admin, KafkaError
 from ottla.model.delays import belongs_to, has_retries_of, is_delay_topic
+from ottla.model.internal_topics import SNAPSHOTS_SUFFIX
 
 
-async def topics_of_queues(admin: Admin, queues: Collection[str]) -> list[str]:
-    """Return the delay topics and the retry topics of these topics."""
-    names = [topic.name for topic in await admin.list_topics()]
-    return [name for name in names if name not in queues and any(belongs_to(name, queue) for queue in queues)]
+async def companion_topics(admin: Admin, topics: Collection[str]) -> list[str]:
+    """Return the delay topics, the retry topics and the snapshot topics of these topics."""
+    names = [topic.name for topic in await admin.list_topics() if topic.name not in topics]
+    return [
+        name for name in names if any(name == topic + SNAPSHOTS_SUFFIX or belongs_to(name, topic) for topic in topics)
+    ]
 
 
 async def delete_topics(admin: Admin, names: Collection[str]) -> dict[str, KafkaError | None]:
-    """Delete topics with their delayed jobs and retries, which a new topic of the same name would get otherwise."""
+    """Delete topics with their companion topics, whose records would outlast them otherwise."""
     results = await admin.delete_topics(names)
     deleted = [name for name, error in results.items() if error is None]
-    return results | await _delete_with_movers(admin, await topics_of_queues(admin, deleted))
+    return results | await _delete_with_movers(admin, await companion_topics(admin, deleted))
 
 
 async def delete_groups(admin: Admin, names: Collection[str]) -> dict[str, KafkaError | None]:
