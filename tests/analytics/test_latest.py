@@ -142,3 +142,14 @@ def test_rows_that_exceed_the_memory_limit_spill(ottla_bootstrap, make_ottla_top
     with connect(ottla_bootstrap, memory_limit="50MB", threads=1) as connection:
         result = connection.sql(f"SELECT count(*), min(_offset), min(text) FROM latest.{topic}")
         assert result.fetchall() == [(30_000, 10_000, "x" * 2000)]
+
+
+def test_the_tombstone_of_an_erasure_deletes_its_key_and_is_no_row(bootstrap, make_topic):
+    topic = make_topic(1)
+    write(bootstrap, topic, [Entry({"n": 1}, "ann"), Entry({"n": 2}, "bob"), Entry(None, "carl")])
+    with Producer(bootstrap) as producer:
+        producer.send(topic, None, key=b"ann", headers={"ottla.erased": b"true"})
+    with connect(bootstrap) as connection:
+        assert list(connection.sql(f"SELECT count(*) FROM {topic}")) == [(3,)]
+        assert list(connection.sql(f"SELECT _key, n FROM {topic} WHERE _offset > 0")) == [("bob", 2), ("carl", None)]
+        assert list(connection.sql(f"SELECT _key FROM latest.{topic}")) == [("bob",)]

@@ -80,6 +80,11 @@ def withhold_offset(message: str | None) -> str | None:
     return Conflict(expected=conflict.expected, actual=NO_RECORD, is_withheld=True).message
 
 
+def is_erasure(value: object, headers: Iterable[tuple[str, bytes | None]]) -> bool:
+    """Return True if a record is the tombstone of an erasure, or a copy of one."""
+    return value is None and any(name == ERASED_HEADER for name, _ in headers)
+
+
 def parse_expected_offset(value: bytes | None) -> int | None:
     """Return the offset in a value of the header, or None unless it is -1 or an offset in decimal digits."""
     if value is None or re.fullmatch(_OFFSET, value) is None:

@@ -8,6 +8,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from ottla.client import RecordBatch
+from ottla.wire.conditions import is_erasure
 
 PARTITION: Final = pa.field("_partition", pa.int32())
 OFFSET: Final = pa.field("_offset", pa.int64())
@@ -39,6 +40,24 @@ def positions_of(batches: Sequence[RecordBatch]) -> pa.RecordBatch:
 
 def headers_of(batches: Sequence[RecordBatch]) -> pa.Array:
     return pa.array([headers for batch in batches for headers in batch.headers], HEADERS.type)
+
+
+def without_erasures(batches: Sequence[RecordBatch]) -> pa.BooleanArray | None:
+    """Return for each record whether it is something else than the tombstone of an erasure; None if all are."""
+    erasures = [_erasures_in(batch) for batch in batches]
+    if not any(erasures):
+        return None
+    places = zip(batches, erasures, strict=True)
+    return pa.array([index not in erased for batch, erased in places for index in range(len(batch))], pa.bool_())
+
+
+def _erasures_in(batch: RecordBatch) -> set[int]:
+    sizes = batch.values.sizes
+    # Searching bytes makes no object for each record. Only a null has the size -1.
+    if b"\xff" * sizes.itemsize not in sizes.tobytes():
+        return set()
+    rows = enumerate(zip(sizes, batch.headers, strict=True))
+    return {index for index, (size, headers) in rows if size < 0 and headers and is_erasure(None, headers)}
 
 
 def _numbers(values: "array[int]", kind: pa.DataType) -> pa.Array:

@@ -5,12 +5,21 @@ from functools import cache
 from typing import Final
 
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.errors import BadRecordError, IncompleteHistoryError
 from ottla.analytics.scans import latest
 from ottla.analytics.scans.execution import Execution
-from ottla.analytics.scans.metadata import HEADERS, OFFSET, PARTITION, TIMESTAMP, headers_of, positions_of
+from ottla.analytics.scans.metadata import (
+    HEADERS,
+    OFFSET,
+    PARTITION,
+    TIMESTAMP,
+    headers_of,
+    positions_of,
+    without_erasures,
+)
 from ottla.analytics.scans.planning import Plan, plan_scan
 from ottla.analytics.scans.predicates import And, Between, Condition, matches
 from ottla.analytics.scans.reader import Reader
@@ -74,11 +83,15 @@ class Scan:
                 raise IncompleteHistoryError(self._table.snapshot.topic, reason)
 
     def _rows(self, chunk: Sequence[RecordBatch]) -> pa.RecordBatch | None:
-        if self._condition is None and self._decoded_names() == self._schema.names:
+        # In a ``latest`` view, the tombstone of an erasure deletes the row, like any other.
+        selected = None if self._changes else without_erasures(chunk)
+        if self._condition is None and selected is None and self._decoded_names() == self._schema.names:
             decoded = self._decoder.decode(chunk, self._schema.names, self._on_bad, latest=self._changes)
             return pa.RecordBatch.from_pydict(decoded.columns, self._schema)
         metadata = positions_of(chunk)
-        selected = None if self._condition is None else matches(self._condition, metadata)
+        if self._condition is not None:
+            matching = matches(self._condition, metadata)
+            selected = matching if selected is None else pc.and_(selected, matching)
         if selected is not None and not selected.true_count:
             return None
         on_bad = self._bad_record_handler(metadata if selected is None else metadata.filter(selected))
