@@ -19,6 +19,7 @@ from ottla.model.counts import count_text
 from ottla.monitoring.acknowledgements import Acknowledgements, total_drops, unacknowledged
 from ottla.monitoring.jobs import Drops, JobStatus
 from ottla.monitoring.kinds import JobKind
+from ottla.operations.applications.loss_counts import ERASED, erasure_warning
 from ottla.operations.findings import DROPPED_RECORDS, ok, problem, shown_names, warning
 from ottla.operations.rows import HealthRow, JobName
 
@@ -77,14 +78,25 @@ def _fault(kind: JobKind, parts: list[JobStatus], stall_seconds: float, url: str
 
 
 def _dropped(kind: JobKind, name: str, drops: Drops, url: str) -> HealthRow:
-    finding = f"{kind.noun} {name} has dropped {count_text(drops.count, 'record')} ({drops.reasons})"
-    if drops.age_seconds is not None:
-        finding += f", the last {_duration(drops.age_seconds)} ago"
-    if drops.last is not None:
-        finding += f": {_short(drops.last)}"
     separator = "-- " if name.startswith("-") else ""
     acknowledge = f"`ottla cluster acknowledge {kind.name} {separator}{shlex.quote(name)}` ends this warning."
-    return warning(DROPPED_RECORDS, finding, f"{_next_step(kind, kind.after_drops, name, url)} {acknowledge}")
+    erased = drops.by_reason.get(ERASED, 0)
+    after_erasure = _next_step(kind, kind.after_erasure, name, url)
+    lost = replace(drops, by_reason={reason: count for reason, count in drops.by_reason.items() if reason != ERASED})
+    if erased and not lost.by_reason:
+        keys = count_text(erased, "erased key")
+        notice = f"{kind.noun} {name}: its result still includes the records of {keys}"
+        return warning(DROPPED_RECORDS, notice, f"{after_erasure} {acknowledge}")
+    finding = f"{kind.noun} {name} has dropped {count_text(lost.count, 'record')} ({lost.reasons})"
+    next_step = _next_step(kind, kind.after_drops, name, url)
+    if lost.age_seconds is not None:
+        finding += f", the last {_duration(lost.age_seconds)} ago"
+    if lost.last is not None:
+        finding += f": {_short(lost.last)}"
+    if erased:
+        finding += f"; {erasure_warning(erased)}"
+        next_step += f" For the erased keys: {after_erasure}"
+    return warning(DROPPED_RECORDS, finding, f"{next_step} {acknowledge}")
 
 
 def _abridged(findings: dict[str, HealthRow]) -> list[HealthRow]:

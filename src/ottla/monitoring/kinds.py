@@ -49,6 +49,8 @@ class JobKind(Struct, frozen=True, kw_only=True):
     after_revocation: str | None = None
     after_stall: str | None = None
     after_drops: str | None = None
+    after_erasure: str | None = None
+    """The next step if its result includes the records of an erased key."""
 
 
 CONNECTORS: Final = JobKind(
@@ -67,6 +69,7 @@ CONNECTORS: Final = JobKind(
         "read the dead letter queue, or set errors.log.enable=true to log each record. Correct the producer or the "
         "converter, or raise the topic's retention if it has deleted them, and send the records again."
     ),
+    after_erasure="delete the key's data in the target system.",
 )
 QUERIES: Final = JobKind(
     name="query",
@@ -82,6 +85,10 @@ QUERIES: Final = JobKind(
     after_drops=(
         "the processing log lists them: `ottla consume default_ksql_processing_log -e`. Correct the producer, or the "
         "query's format, key or GRACE PERIOD."
+    ),
+    after_erasure=(
+        "when `ottla topic erasures --wait` has returned, RECOMPUTE its result. After the switch, TERMINATE {name} and "
+        "delete its topic."
     ),
 )
 APPLICATIONS: Final = JobKind(
@@ -101,6 +108,10 @@ APPLICATIONS: Final = JobKind(
     after_drops=(
         "correct the producer, or the application's types, keys or grace period. To compute the result again, stop it "
         "and run `ottla streams reset {name}`."
+    ),
+    after_erasure=(
+        "when `ottla topic erasures --wait` has returned, stop it, run `ottla streams reset {name}`, and delete its "
+        "output topics and its state directory."
     ),
 )
 SHARE_GROUPS: Final = JobKind(

@@ -31,6 +31,7 @@ from ottla.streams.durations import timestamp_ms
 from ottla.streams.origins import Origins
 from ottla.streams.timestamps import FutureTimestamps, date_by_successors
 from ottla.streams.topology import Source, SubTopology, walk
+from ottla.wire.conditions import is_erasure
 
 Head = tuple[int, int, str]
 """The order among queues: the timestamp of the next record, tables before streams, then the topic."""
@@ -42,6 +43,8 @@ UNDATED_BYTES_MAX: Final = 4 * 1024 * 1024
 """How many tombstones in a row may wait for the next record's timestamp. An input is paused only beyond that."""
 RECORD_OVERHEAD_BYTES: Final = 200
 """What Python needs for a queued record besides its key and value."""
+ERASURE: Final = Exception("the tombstone of an erasure")
+"""Stands in the place of that record's error, because it is taken alone too. It is never raised."""
 _FIRST: Final = -(2**63)
 
 
@@ -119,7 +122,7 @@ class InputQueue:
     def head(self) -> Head:
         """Return the sort key of the next record. Raises errors of deserializers that are not the fault of a record."""
         batch = self._deserialize() if self._batch is None else self._batch
-        is_bad = self._errors and self._errors[0][0] == self._taken
+        is_bad = self._errors and self._errors[0][0] == self._taken and self._errors[0][1] is not ERASURE
         return _FIRST if is_bad else batch.timestamps[self._taken] - self.lead_ms, self._rank, self.topic
 
     def timestamps_before(self, offset: float) -> list[int]:
@@ -214,6 +217,8 @@ class InputQueue:
         keys = _deserialized(source.key, records.keys, records.headers, "key", on_error)
         values = _deserialized(source.value, records.values, records.headers, "value", on_error)
         timestamps = self._event_times(records, values, on_error)
+        for index in _erasures(records):
+            errors.setdefault(index, ERASURE)
         self._errors = deque(sorted(errors.items()))
         headers = drop_schema_headers(_consumed_headers(source), records.headers)
         self._deserialized_bytes = None
@@ -245,6 +250,13 @@ def queues_of(topology: SubTopology, future: FutureTimestamps | None) -> dict[st
         for source in topology.sources
         for topic in source.topics
     }
+
+
+def _erasures(records: Input) -> list[int]:
+    if records.headers is None or not has_null(records.values):
+        return []
+    rows = enumerate(zip(records.values, records.headers, strict=True))
+    return [index for index, (value, headers) in rows if value is None and is_erasure(value, headers)]
 
 
 def _trailing_tombstones(records: Input) -> int:

@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from math import inf
 from typing import Any, Final, NoReturn
 
-from ottla.operations.applications.loss_counts import is_loss_key
+from ottla.operations.applications.loss_counts import ERASED, is_loss_key
 from ottla.operations.applications.processor_metadata import STREAM_TIME
 from ottla.streams.batch import Batch, Input, Output, concatenated
 from ottla.streams.errors import RecordError, StepTimeoutError, TopologyError, UnavailableError
@@ -31,10 +31,11 @@ from ottla.streams.losses.ledger import LossLedger
 from ottla.streams.losses.policy import Losses, escalate
 from ottla.streams.operators.bursts import BurstSearch
 from ottla.streams.operators.context import Context, Wait
+from ottla.streams.operators.erasures import ErasureRoute
 from ottla.streams.operators.graph import build_graph
 from ottla.streams.operators.interruption import Interrupted
 from ottla.streams.operators.result_budget import UNLIMITED
-from ottla.streams.queues import Head, InputQueue, queues_of
+from ottla.streams.queues import ERASURE, Head, InputQueue, queues_of
 from ottla.streams.stores import Store
 from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import SubTopology
@@ -388,7 +389,7 @@ class Task:
             return self._process_until_burst(queue, rival, count_max)
         batch, error, position = queue.take(rival, count_max)
         if error is not None:
-            self._losses.fail(batch, 0, error)
+            self._process_special(batch, error)
         elif self._stream_time is not None:
             self._stream_time.process(self._graph.run_ahead(queue.topic, batch), batch)
         else:
@@ -416,7 +417,7 @@ class Task:
             origin = queue.first
             batch, error, position = queue.take(rival, count)
         if error is not None:
-            self._losses.fail(batch, 0, error)
+            self._process_special(batch, error)
         elif self._stream_time is not None:
             self._stream_time.process(self._graph.run_ahead(topic, batch), batch)
         elif count > 1:
@@ -427,6 +428,17 @@ class Task:
         self.processed += count
         self.positions[topic] = position
         return count
+
+    def _process_special(self, record: Batch, error: Exception) -> None:
+        """Apply the error policy to a bad record, or apply an erasure."""
+        if error is not ERASURE:
+            self._losses.fail(record, 0, error)
+            return
+        route = ErasureRoute(self.topology, self._context.topic, self._graph.by_node, self._graph.entries)
+        if route.leaves_data:
+            assert record.offsets is not None
+            self._losses.count(ERASED, 1, record.offsets[0])
+        route.apply(record)
 
     def _process_single(self, topic: str, record: Batch) -> bool:
         """Process one record. Return False if an operator has postponed it."""

@@ -58,6 +58,10 @@ class Node(Struct, kw_only=True, eq=False):
     """Whether it deletes rows by the stream time of its task."""
     needs_partitioned_keys: bool = False
     """Whether an operation on its results relies on equal keys being in the same task."""
+    changes_keys: bool = False
+    """Whether its records get other keys, although its label is that of a step that keeps them."""
+    deletes_erased_keys: bool = False
+    """Whether it aggregates events by their keys, so that an erasure deletes one row (``operators/erasures``)."""
     value_use: Literal["none", "read", "own"] = "own"
     """What it does with the keys and values that its siblings get too: it ignores them, only reads them during the
     call, or needs its own, because it may change them, keep them or pass them on."""

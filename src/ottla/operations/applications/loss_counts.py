@@ -29,6 +29,8 @@ DELETED: Final = "deleted before they were read"
 """Counts offsets: how many of them were records is not known any more."""
 FAILED_EXPRESSION: Final = "failed expression"
 """Counts the evaluations in SQL that have failed, so that a column was NULL or a row was filtered out."""
+ERASED: Final = "erased keys"
+"""Counts the erasures that could not be applied: the result lacks nothing, but includes records that are gone."""
 
 REASONS: Final = {
     "late": "the record is late: it has arrived after the grace period",
@@ -38,9 +40,10 @@ REASONS: Final = {
     FAILED: "processing the record has failed",
     DELETED: "the records from this offset on were deleted before they were read",
     FAILED_EXPRESSION: "an expression has failed",
+    ERASED: "a key was erased",
 }
 """The reasons that make a result incomplete. A tombstone in a stream, for example, is dropped but is no loss."""
-NOT_RECORDS: Final = (DELETED, FAILED_EXPRESSION)
+NOT_RECORDS: Final = (DELETED, FAILED_EXPRESSION, ERASED)
 """The reasons whose counts are not numbers of skipped records."""
 
 _PREFIX: Final = "!"
@@ -89,6 +92,11 @@ def deletion_warning(offsets: int, topics: Collection[str]) -> str:
     """Return the warning about input that was deleted unread. Without ``topics`` it names none."""
     source = f"topic {', '.join(sorted(topics))}" if topics else "its input"
     return f"the result lacks {count_text(offsets, 'offset')} of {source}, which were deleted unread"
+
+
+def erasure_warning(keys: int) -> str:
+    """Return the warning about the erasures that a query, an application or a sink could not apply."""
+    return f"its result still includes the records of {count_text(keys, 'erased key')}"
 
 
 def to_entries(counts: LossCounts) -> dict[str, int]:

@@ -11,10 +11,12 @@ from ottla.monitoring.acknowledgements import unacknowledged
 from ottla.monitoring.jobs import Drops
 from ottla.operations.applications.loss_counts import (
     DELETED,
+    ERASED,
     FAILED_EXPRESSION,
     NOT_RECORDS,
     LossCounts,
     deletion_warning,
+    erasure_warning,
 )
 from ottla.sql.execution.processing_log import NULL_KEY_IN_SQL, Losses
 from ottla.sql.metastore.lineage import Lineage
@@ -78,6 +80,8 @@ class Incompleteness:
             return f"query {query.id} keeps equal keys in different partitions, and needs RECOMPUTE"
         if (counts := self._counts.get(query.id)) is None:
             return None
+        if counts.by_reason.keys() == {ERASED}:
+            return f"query {query.id} could not apply an erasure, and needs RECOMPUTE"
         reasons = ", ".join(f"{reason}: {count}" for reason, count in sorted(counts.by_reason.items()))
         return f"query {query.id} has lost records ({reasons})"
 
@@ -105,6 +109,11 @@ def _warnings(counts: LossCounts, *, is_detailed: bool) -> list[str]:
     warnings = []
     if deleted := counts.by_reason.get(DELETED):
         warnings.append(deletion_warning(deleted, counts.deleted_from if is_detailed else ()))
+    if erased := counts.by_reason.get(ERASED):
+        warnings.append(
+            f"{erasure_warning(erased)}: when `ottla topic erasures --wait` has returned, RECOMPUTE it, and then "
+            "TERMINATE this query and delete its topic"
+        )
     if failures := counts.by_reason.get(FAILED_EXPRESSION):
         warnings.append(
             f"expressions have failed {count_text(failures, 'time')}, so rows have NULL or were filtered out; "

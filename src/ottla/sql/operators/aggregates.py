@@ -27,6 +27,27 @@ def depends_on_order(step: steps.Aggregate) -> bool:
     return any(accumulator_of(call, None).depends_on_order for call in step.calls)
 
 
+def groups_by_record_key(step: steps.Aggregate) -> bool:
+    """Return True if the groups of an aggregation are the keys of the topic that it reads."""
+    values = step.group
+    source = step.input
+    while True:
+        indexes = [value.index for value in values if isinstance(value, ir.Column)]
+        if len(indexes) < len(values):
+            return False
+        match source:
+            case steps.Filter() | steps.Explode():
+                source = source.input
+            case steps.Project() if all(index < len(source.expressions) for index in indexes):
+                values = tuple(source.expressions[index] for index in indexes)
+                source = source.input
+            case steps.Scan() if source.relation.window is None:
+                names = [source.columns[index] for index in indexes if index < len(source.columns)]
+                return len(names) == len(values) and names == [column.name for column in source.relation.key_columns]
+            case _:
+                return False
+
+
 def append_timestamps(_: Context, batch: Batch) -> Batch:
     """Give each row the column that an aggregation with ``by_time`` needs."""
     rows = zip(batch.values, batch.timestamps, strict=True)

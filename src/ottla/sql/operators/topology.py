@@ -16,7 +16,7 @@ from ottla.sql.codegen.expressions import row_function
 from ottla.sql.codegen.overflow import FailOnOverflow, WarnOnOverflow
 from ottla.sql.formats.internal import INTERNAL, row_serde
 from ottla.sql.operators import analytics, bounded, group_values, index_join, late_rows, over, ties, toast, topics
-from ottla.sql.operators.aggregates import States, append_timestamps, depends_on_order, windows_of
+from ottla.sql.operators.aggregates import States, append_timestamps, depends_on_order, groups_by_record_key, windows_of
 from ottla.sql.operators.bounded import Ending
 from ottla.sql.operators.chains import Chain, Link, OnError, RowOf, batch_function, row_of, unpacking
 from ottla.sql.operators.environment import Environment, ignore
@@ -230,6 +230,7 @@ class _Builder:
         node = flow.records.node
         if not flow.is_plain:
             node = node.then("select", transform(batch_function(flow.chain, self._on_error)))
+            node.changes_keys = flow.chain.rekeys
         return Stream(self._topology, node, key or flow.records.key_serde, value)
 
     def _materialize(self, step: steps.Materialize) -> _Flow:
@@ -331,11 +332,16 @@ class _Builder:
         is_partial = step.partial and (is_stored or not keeps_versions)
         add = states.merge if is_partial else states.add
         is_commutative = step.partial and not depends_on_order(step) and not keeps_versions
+        # Behind a repartition topic, an erasure would have no order with the partial states of other tasks.
+        changes_keys = topic is not None or not groups_by_record_key(step)
         if not is_partial:
             stream = self.stream(flow, key, row_serde(None if topic is None else topic.row_names))
+            stream.node.changes_keys = changes_keys
         elif keeps_versions or (topic is not None and not is_commutative):
             # The rows of several partitions must be merged by time. The topic still has the format of states.
-            node = self.stream(flow).node.then("aggregate", transform(states.single_row_states))
+            rows = self.stream(flow).node
+            rows.changes_keys = changes_keys
+            node = rows.then("aggregate", transform(states.single_row_states))
             stream = Stream(self._topology, node, key, INTERNAL)
         else:
             assert not isinstance(windows, Session)
@@ -344,6 +350,7 @@ class _Builder:
             loops = PartialLoops(flow.chain, states, self._on_error, has_windows=windows is not None)
             operator = partial(PartialAggregate, loops, windows, shared=shared, closes_at_once=topic is None)
             node = flow.records.node.then("aggregate", operator)
+            node.changes_keys = changes_keys
             stream = Stream(self._topology, node, key, INTERNAL)
         if topic is not None:
             stream = stream.repartition(name=topic.name)

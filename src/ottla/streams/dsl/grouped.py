@@ -194,5 +194,6 @@ def aggregated(
     ]
     for node in nodes:
         node.is_commutative = is_commutative
+        node.deletes_erased_keys = build is Aggregate
     node = add_expiry(first.topology, nodes[0] if len(nodes) == 1 else merged(nodes), view, ttl)
     return Table(first.topology, node, store, view=view, emit="coalesced")

@@ -50,6 +50,19 @@ class Aggregate(Operator):
         _, updates = self.update(*self._context.keyed(self._store.spec.key, batch))
         self._forward(updates)
 
+    def erase(self, tombstone: Batch) -> None:
+        """Delete the aggregate of an erased key, and forward that change."""
+        store = self._store
+        tombstone, keys = self._context.keyed(store.spec.key, tombstone, tombstones=True)
+        for key in keys:
+            data, newest = store.read(key)
+            if data is None:
+                continue
+            timestamp = max(newest, tombstone.timestamps[0])
+            old_values = [store.decode(data)] if self._view.sends_old_values else None
+            store.write(key, None, timestamp)
+            self._forward(tombstone.with_values([None], old_values).with_timestamps([timestamp]))
+
     def update(self, batch: Batch, keys: list[bytes]) -> tuple[Batch, Batch]:
         """Add records to the aggregates with these local keys. Return those that have not failed, and their updates."""
         store = self._store

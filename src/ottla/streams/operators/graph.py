@@ -40,6 +40,8 @@ class Graph(Struct, frozen=True):
     operators: list[Operator]
     by_node: dict[Node, Operator]
     inputs: dict[str, Forward]
+    entries: dict[Node, Forward]
+    """The function that takes the records of each node."""
     gates: dict[str, _Gate]
     splits_batches: bool
     """Whether the rest of a batch may overtake pending results, because no operator can tell the difference."""
@@ -120,6 +122,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
         operators=list(reversed(operators.values())),
         by_node=operators,
         inputs=inputs,
+        entries=entries,
         gates=gated,
         splits_batches=not has_conflicts and _observers_are_upstream(operators),
         reached={
