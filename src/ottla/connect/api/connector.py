@@ -18,6 +18,7 @@ from ottla.connect.api.remotes import Remote
 from ottla.settings.definition import Definition, Values
 
 KeyUse = Literal["ignored", "used", "identity"]
+ErasureUse = Literal["deletes", "stores", "none"]
 
 
 class Connector(Protocol):
@@ -172,3 +173,11 @@ class SinkConnector(Connector, Protocol):
         """
         del config, topic
         return "ignored"
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        """Return what this sink does with the tombstone of an erased key. With ``none``, its task does not get it.
+
+        Unless it ``deletes`` the key's data, the worker reports that the target still has them.
+        """
+        del config, topic
+        return "deletes"

@@ -25,8 +25,10 @@ from ottla.connect.rest.plugins_api import PluginsApi
 from ottla.connect.rest.verify_api import VerifyApi
 from ottla.connect.runtime.config_store import NO_AUTHOR, Author, Stored, TargetState
 from ottla.connect.runtime.stored_json import TaskId
+from ottla.model.counts import count_text
 from ottla.model.machine import Decision
 from ottla.monitoring.jobs import ServiceReport
+from ottla.operations.applications.loss_counts import ERASED
 from ottla.runtime.logging import get_logger
 from ottla.services.health_path import HEALTH_PATH
 from ottla.services.http import HttpError, flag, json_response, path_value, read_json
@@ -319,6 +321,9 @@ class ConnectApi:
         state = target if target != "STARTED" and status.state == "UNASSIGNED" else status.state
         trace = self._connect.configs.revoked.get(task.connector) or status.trace
         trace = trace or self._connect.provided_topics.warning(task.connector)
+        if status.health and (erased := status.health.dropped.get(ERASED)):
+            notice = f"the sink has left the data of {count_text(erased, 'erased key')} in its target: delete it there"
+            trace = f"{trace}\n{notice}" if trace else notice
         return {"state": state, "worker_id": status.worker_id} | ({"trace": trace} if trace else {})
 
 

@@ -12,6 +12,7 @@ from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.tasks.error_policy import ErrorPolicy, Failure
 from ottla.connect.tasks.offsets import partition_key
 from ottla.connect.tasks.output import TaskOutput
+from ottla.wire.conditions import is_erasure
 
 OffsetUpdates = dict[bytes, tuple[SourcePartition, SourceOffset | None]]
 """By ``partition_key``. None deletes an offset."""
@@ -132,6 +133,9 @@ class SinkTaskContext(Context):
         self.partition_counts: dict[str, int] = {}
 
     def report(self, record: SinkRecord, error: Exception) -> None:
+        if record.original is not None and is_erasure(record.original.value, record.original.headers):
+            self._policy.record_unapplied_erasure(record.original)
+            return
         original = record.original or ConsumerRecord(record.topic, record.partition, record.offset, -1, None, None)
         self._policy.handle(
             Failure.of_consumed(original, "TASK_PUT", self._class_name, error, f"cannot be written: {error}")

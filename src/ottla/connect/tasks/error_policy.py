@@ -20,6 +20,7 @@ from ottla.connect.api.connector_settings import (
 )
 from ottla.connect.api.errors import BadRecordError
 from ottla.connect.config.connector_config import ConnectorConfig
+from ottla.operations.applications.loss_counts import ERASED
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
@@ -81,6 +82,8 @@ class ErrorPolicy:
         self.skipped = 0
         self.left_out: Counter[str] = Counter()
         """By reason, the records that the connector has dropped under a setting of its own, or never got."""
+        self._erasures: set[tuple[str, int, int]] = set()
+        """The positions of the erasures that were not applied. A record may be converted twice."""
         self.warning: str | None = None
         """A loss that does not make its records bad. The task's status shows it."""
         self._config = config
@@ -110,9 +113,15 @@ class ErrorPolicy:
                 ProducerRecord(self.topic, value, failure.key, None, headers, failure.timestamp_ms)
             )
 
+    def record_unapplied_erasure(self, tombstone: "ConsumerRecord[bytes, bytes]") -> None:
+        """Count an erased key whose data the target keeps. It gets no dead letter, which would copy the key."""
+        self._erasures.add((tombstone.topic, tombstone.partition, tombstone.offset))
+
     def dropped(self) -> dict[str, int]:
         """Return the number of all records that were not delivered, by reason."""
         counts = dict(self.left_out)
+        if self._erasures:
+            counts[ERASED] = len(self._erasures)
         if self.skipped:
             counts[f"dead letters in {self.topic}" if self.topic else "tolerated errors"] = self.skipped
         return counts

@@ -23,6 +23,7 @@ from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.types.model import DataType
 from ottla.formats.values.json_numbers import encode_json
 from ottla.services.errors import describe, is_bad_record
+from ottla.wire.conditions import is_erasure
 
 MAGIC_BYTE: Final = b"\x00"
 """The first byte of the Schema Registry wire format."""
@@ -95,6 +96,8 @@ class Pipeline:
         # A sink need not inherit the defaults of its protocol.
         key_use = getattr(config.connector, "key_use", lambda _config, _topic: "ignored")
         self._key_use = lru_cache(_TOPICS_CACHED)(partial(key_use, config.values))
+        erasure_use = getattr(config.connector, "erasure_use", lambda _config, _topic: "deletes")
+        self._erasure_use = partial(erasure_use, config.values)
         self._valid_topics: set[str] = set()
         self._last_written = _ConvertedHeaders(topic="", values=(), serialized=())
         self._last_read = self._last_written
@@ -177,6 +180,8 @@ class Pipeline:
             raise ValueError(f"it {failed}") from failed.error
 
     def _for_sink(self, consumed: "ConsumerRecord[bytes, bytes]") -> SinkRecord | None:
+        if consumed.value is None and is_erasure(consumed.value, consumed.headers):
+            return self._erasure_for_sink(consumed)
         converted = self._deserialize(consumed)
         record = self._transform(converted)
         if record is None or consumed.key is None or self._key_loss is None:
@@ -196,6 +201,19 @@ class Pipeline:
                 raise _StageError("KEY_CONVERTER", class_name, message) from ValueError(reason)
             self._policy.warning = f"{consumed.topic} has a key that is not converted in full: {reason}"
         return record
+
+    def _erasure_for_sink(self, consumed: "ConsumerRecord[bytes, bytes]") -> SinkRecord | None:
+        """Return the tombstone of an erased key if the sink can use it. It is never a bad record."""
+        try:
+            record = self._transform(self._deserialize(consumed))
+        except _StageError as failed:
+            failed.raise_outage()
+            record = None
+        # A transform may have dropped the tombstone, or have taken its key from the missing value.
+        use = "none" if record is None or record.key is None else self._erasure_use(record.topic)
+        if use != "deletes" or (record is not None and record.value is not None):
+            self._policy.record_unapplied_erasure(consumed)
+        return None if use == "none" else record
 
     def _replaces_key(self, converted: SinkRecord, transformed: SinkRecord) -> bool:
         """Return True if the transforms make the same key without the record's own, as ``ValueToKey`` does."""

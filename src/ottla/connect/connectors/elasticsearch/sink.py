@@ -5,7 +5,7 @@ from collections.abc import Iterator
 from typing import ClassVar
 
 from ottla.connect.api import ConfigError, Remote, Setting, SinkConnector, SinkContext, Values
-from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector import ErasureUse, KeyUse
 from ottla.connect.connectors.elasticsearch import settings
 from ottla.connect.connectors.elasticsearch.actions import DataStreams, Layout, check_name
 from ottla.connect.connectors.elasticsearch.cluster import Cluster
@@ -56,6 +56,10 @@ class _BulkConnector(SinkConnector):
         layout = self.layout(config)
         is_ignored = config[settings.KEY_IGNORE] or topic in config[settings.TOPIC_KEY_IGNORE]
         return "identity" if (layout.ids_without_key if is_ignored else layout.ids) == "record.key" else "ignored"
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        deletes = config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete"
+        return "deletes" if deletes and self.key_use(config, topic) == "identity" else "none"
 
     def open(self, config: Values, context: SinkContext) -> BulkTask:
         endpoints = [parse_endpoint(url) for url in config[settings.CONNECTION_URL]]

@@ -13,6 +13,7 @@ from pathlib import Path
 from typing import Any, ClassVar, Final
 
 from ottla.connect.api import Remote, SinkConnector, SinkContext, SinkRecord, SinkTask
+from ottla.connect.api.connector import ErasureUse
 from ottla.connect.config.allowed_directories import UNRESTRICTED, AllowedDirectories
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.json_numbers import encode_json
@@ -39,6 +40,10 @@ class FileSinkConnector(SinkConnector):
     def task_count(self, config: Values) -> int:
         del config
         return 1
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        del config, topic
+        return "none"
 
     def open(self, config: Values, context: SinkContext) -> "FileSink":
         return FileSink(Path(config[FILE]), context.directories)

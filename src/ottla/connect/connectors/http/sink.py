@@ -15,7 +15,7 @@ from ottla.connect.api import (
     SinkRecord,
     Values,
 )
-from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector import ErasureUse, KeyUse
 from ottla.connect.api.connector_settings import ERRORS_TOLERANCE
 from ottla.connect.connectors.http import settings
 from ottla.connect.connectors.http.oauth import Tokens
@@ -85,6 +85,9 @@ class HttpSinkConnector(SinkConnector):
             for setting in (settings.HTTP_API_URL, settings.REGEX_REPLACEMENTS, settings.BATCH_KEY_PATTERN)
         )
         return "used" if any("${key}" in template for template in templates) else "ignored"
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        return "deletes" if config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete" else "none"
 
     def open(self, config: Values, context: SinkContext) -> "HttpTask":
         return HttpTask(config, context)

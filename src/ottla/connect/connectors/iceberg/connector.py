@@ -15,7 +15,7 @@ from ottla.connect.api import (
     TaskContext,
     Values,
 )
-from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector import ErasureUse, KeyUse
 from ottla.connect.api.connector_settings import TRANSFORM_ALIASES
 from ottla.connect.config.allowed_directories import AllowedDirectories
 from ottla.connect.connectors.iceberg import settings
@@ -45,6 +45,10 @@ class IcebergSinkConnector(SinkConnector):
     def key_use(self, config: Values, topic: str) -> KeyUse:
         # The ID columns may have what the key loses.
         return "used" if replaces_rows(config) else "ignored"
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        # A tombstone has no field that selects its table.
+        return "deletes" if replaces_rows(config) and not config[settings.ROUTE_FIELD] else "none"
 
     def preflight(self, config: Values, context: TaskContext) -> Iterator[Finding]:
         """Ask the catalog for its namespaces."""

@@ -18,7 +18,7 @@ from ottla.connect.api import (
     TaskContext,
     Values,
 )
-from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector import ErasureUse, KeyUse
 from ottla.connect.connectors.objects.providers import (
     AWS_ACCESS_KEY_ID,
     AWS_SECRET_ACCESS_KEY,
@@ -42,6 +42,7 @@ from ottla.connect.connectors.objects.settings import (
 )
 from ottla.connect.connectors.objects.sink.partitioners import Partitioner
 from ottla.connect.connectors.objects.sink.settings import (
+    BEHAVIOR_ON_NULL_VALUES,
     ENABLE_CONDITIONAL_WRITES,
     HEADERS_FORMAT_CLASS,
     KEYS_FORMAT_CLASS,
@@ -120,6 +121,9 @@ class _ObjectSinkConnector(_ObjectConnector, SinkConnector):
 
     def key_use(self, config: Values, topic: str) -> KeyUse:
         return "used" if config[STORE_KAFKA_KEYS] else "ignored"
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        return "stores" if config[BEHAVIOR_ON_NULL_VALUES] == "write" else "none"
 
     def open(self, config: Values, context: SinkContext) -> SinkTask:
         part_bytes, conditional_writes = config[self.provider.part_size], config[ENABLE_CONDITIONAL_WRITES]

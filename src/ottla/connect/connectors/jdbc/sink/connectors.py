@@ -16,7 +16,7 @@ from ottla.connect.api import (
     TaskContext,
     Values,
 )
-from ottla.connect.api.connector import KeyUse
+from ottla.connect.api.connector import ErasureUse, KeyUse
 from ottla.connect.api.connector_settings import ERRORS_TOLERANCE, TRANSFORM_ALIASES
 from ottla.connect.connectors.changes.rows import Action
 from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
@@ -50,6 +50,10 @@ class _JdbcSink(SinkConnector):
 
     def open(self, config: Values, context: SinkContext) -> JdbcSinkTask:
         return JdbcSinkTask(address_of(config), self.options(config), context)
+
+    def erasure_use(self, config: Values, topic: str) -> ErasureUse:
+        options = self.options(config)
+        return "deletes" if options.deletes and options.key_mode == "record_key" else "none"
 
     def address(self, config: Values) -> Address:
         return address_of(config)
