@@ -44,7 +44,7 @@ WARNING = "its result still includes the records of 1 erased key"
 VIEWS = ("latest", "counts", "totals")
 
 
-def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> None:
+def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> None:  # noqa: PLR0915 - one story
     root = tmp_path / "disk"
     root.mkdir()
     (tmp_path / "view.py").write_text(APPLICATION)

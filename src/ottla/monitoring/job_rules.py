@@ -85,8 +85,11 @@ def _dropped(kind: JobKind, name: str, drops: Drops, url: str) -> HealthRow:
     lost = replace(drops, by_reason={reason: count for reason, count in drops.by_reason.items() if reason != ERASED})
     if erased and not lost.by_reason:
         keys = count_text(erased, "erased key")
-        notice = f"{kind.noun} {name}: its result still includes the records of {keys}"
-        return warning(DROPPED_RECORDS, notice, f"{after_erasure} {acknowledge}")
+        return warning(
+            DROPPED_RECORDS,
+            f"{kind.noun} {name}: its result still includes the records of {keys}",
+            f"{after_erasure} {acknowledge}",
+        )
     finding = f"{kind.noun} {name} has dropped {count_text(lost.count, 'record')} ({lost.reasons})"
     next_step = _next_step(kind, kind.after_drops, name, url)
     if lost.age_seconds is not None:
