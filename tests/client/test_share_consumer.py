@@ -331,6 +331,32 @@ def test_an_outage_with_more_restarts_than_deliveries_costs_only_the_poison_job(
     assert dead_letters(queue, 1)[0]["__dlq.errors.exception.message"] == b"poison"
 
 
+@pytest.mark.parametrize(("isolation", "expected"), [(None, [1, 2]), ("read_uncommitted", [0, 1, 2])])
+def test_a_worker_skips_aborted_jobs_unless_its_group_asks_for_them(
+    bootstrap: str, isolation: str | None, expected: list[int]
+) -> None:
+    queue = WorkQueue(bootstrap)
+    if isolation is not None:
+        queue.group_config["share.isolation.level"] = isolation
+    with sync.Producer(bootstrap, transactional_id=queue.topic) as producer:
+        with suppress(LookupError), producer.transaction():
+            producer.send(queue.topic, b"0")
+            raise LookupError
+        with producer.transaction():
+            producer.send(queue.topic, b"1")
+    queue.send([2])
+    done = []
+
+    def handle(record: Any) -> None:
+        done.append(record.value)
+        if record.value == 2:
+            consumer.stop()
+
+    with queue.blocking_consumer() as consumer:
+        consumer.run(handle, concurrency=1)
+    assert done == expected
+
+
 def test_a_worker_with_a_failed_job_gets_its_share_of_a_trickle(
     bootstrap: str, run: Run, caplog: pytest.LogCaptureFixture
 ) -> None:

@@ -25,6 +25,7 @@ from ottla.wire.messages.describe_configs_request import DescribeConfigsRequest,
 
 OFFSET_RESET: Final = "share.auto.offset.reset"
 DELIVERY_LIMIT: Final = "share.delivery.count.limit"
+ISOLATION: Final = "share.isolation.level"
 ADVICE_SECONDS: Final = 10.0
 """How long the start may wait for requests that it can do without."""
 
@@ -78,6 +79,22 @@ async def _brokers_have(cluster: Cluster, group_id: str, wanted: Mapping[str, st
     )
 
 
+async def skip_aborted_jobs(cluster: Cluster, settings: ShareSettings) -> None:
+    """Make a group without an isolation level ``read_committed``, if this user may change its settings."""
+    try:
+        async with asyncio.timeout(ADVICE_SECONDS):
+            if not await _is_set(cluster, settings.group_id, ISOLATION):
+                await configure_group(cluster, settings, {ISOLATION: "read_committed"})
+    except (TimeoutError, ConnectionError, KafkaError) as error:
+        logger.info("share group %s: cannot make sure that %s is set: %s", settings.group_id, ISOLATION, error)
+
+
+async def _is_set(cluster: Cluster, group_id: str, name: str) -> bool:
+    resource = ConfigResource("group", group_id)
+    described = await describe_configs(cluster, [resource], names=[name], documentation=False)
+    return any(value.source_name == "group" for value in only(described, resource))
+
+
 async def read_limits(cluster: Cluster, settings: ShareSettings, *, known: Limits) -> Limits:
     """Return the limits that follow from the group's delivery limit; ``known`` if that cannot be read."""
     resource = ConfigResource("group", settings.group_id)
@@ -97,12 +114,10 @@ async def read_limits(cluster: Cluster, settings: ShareSettings, *, known: Limit
 
 async def warn_of_default_start(cluster: Cluster, settings: ShareSettings) -> None:
     """Log a warning if the group is about to skip a topic's records only because that is the default."""
-    resource = ConfigResource("group", settings.group_id)
     try:
         async with asyncio.timeout(ADVICE_SECONDS):
             with suppress(AuthorizationError):
-                described = await describe_configs(cluster, [resource], names=[OFFSET_RESET], documentation=False)
-                if any(value.source_name == "group" for value in only(described, resource)):
+                if await _is_set(cluster, settings.group_id, OFFSET_RESET):
                     return
             started = {partition.topic for partition in await share_group_offsets(cluster, settings.group_id, None)}
     except (TimeoutError, ConnectionError, KafkaError) as error:

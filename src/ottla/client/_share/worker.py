@@ -25,7 +25,7 @@ from ottla.client._share.failures import DependencyError, Failure, TypeMismatch,
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.jobs import Job, Limits, Origin
 from ottla.client._share.ledger import AckType, Lock
-from ottla.client._share.preparation import read_limits
+from ottla.client._share.preparation import read_limits, skip_aborted_jobs
 from ottla.client._share.records import RejectRecord, ShareRecord
 from ottla.client._share.schedule import Handover, Schedule
 from ottla.client._share.worker_log import WorkerLog
@@ -127,6 +127,7 @@ class Worker:
 
     async def _prepare(self) -> None:
         await self._dead_letters.prepare()
+        await skip_aborted_jobs(self._fetcher.cluster, self._fetcher.settings)
         await self._read_limits()
         self._schedule.sees_all_partitions = not self._fetcher.cluster.is_connected_to_other_brokers()
 
