@@ -117,7 +117,8 @@ def test_no_batch_overtakes_one_that_is_postponed_after_the_abort(first: int) ->
     log.table.record_refusal(header(1, flags=TRANSACTIONAL_FLAG))
     log.end(committed=False)
     batches = [header(sequence, flags=TRANSACTIONAL_FLAG) for sequence in (first, first + 1)]
-    postponed.record(place, batches[0], log.table)
+    log.table.record_postponement(batches[0])
+    postponed.record(place, batches[0], by_leader=True)
     with pytest.raises(KafkaError, match="must first retry"):
         postponed.check(place, batches[1], log.table)
     assert log.refused(batches[1]) is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER

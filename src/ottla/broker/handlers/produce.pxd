@@ -18,7 +18,7 @@ cdef class AppendRun:
 
 @cython.final
 cdef class ProduceHandler:
-    cdef readonly object partitions, leader_hints, verification, schemas, counters
+    cdef readonly object partitions, postponed, leader_hints, verification, schemas, counters
     cdef readonly Timeouts timeouts
 
     @cython.locals(topics=list, results=list, pending=PendingResponse, run=AppendRun, has_errors=cython.bint)

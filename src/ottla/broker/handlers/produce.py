@@ -8,6 +8,8 @@ Behaviour:
 - acks=all is answered when the high watermark has passed the records (``replication.durability``). If ``timeout_ms`` is
   over before, the answer is REQUEST_TIMED_OUT, and the records may still become visible.
 - A partition whose disks are at their reserve answers KAFKA_STORAGE_ERROR (``broker.logs.admission``).
+- After a retriable error, the later batches of that idempotent producer get NOT_ENOUGH_REPLICAS until it retries
+  (``transactions.postponed``). Apache Kafka appends them if it has no state of the producer.
 - With schema validation, a batch may be appended after the others of its request (``broker.schemas.validation``). It
   gets INVALID_RECORD, or NOT_ENOUGH_REPLICAS if the registry cannot be asked about an unknown schema.
 - Records of a transaction need a transactional id, or the answer is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Before the
@@ -46,14 +48,14 @@ from ottla.broker.coordinators.transaction.produce_verification import (
 from ottla.broker.metrics.counters import BrokerCounters
 from ottla.broker.replicas.acknowledgement import Acknowledgement, PendingResponse
 from ottla.broker.replicas.append_group import AppendGroup, AppendTerms
-from ottla.broker.replicas.append_rules import OffsetConflict, require_key_index
+from ottla.broker.replicas.append_rules import OffsetConflict, check_order, record_refusal, require_key_index
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.broker.replicas.leader_hints import LEADER_ERRORS, LeaderHints
 from ottla.broker.replicas.partition import Partition
 from ottla.broker.replicas.timeouts import Timeouts
 from ottla.broker.server.request_context import RequestContext
 from ottla.broker.server.results import NO_RESPONSE, NoResponse
-from ottla.model import TopicPartition
+from ottla.model import TopicPartition, Uuid
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred
 from ottla.records.batch import TRANSACTIONAL_FLAG, BatchHeader
@@ -124,6 +126,7 @@ class ProduceHandler:
         counters: BrokerCounters | None = None,
     ) -> None:
         self.partitions = partitions
+        self.postponed = partitions.postponed
         self.leader_hints = leader_hints
         self.verification = verification
         self.schemas = schemas
@@ -169,6 +172,7 @@ class ProduceHandler:
             for part in topic.partition_data:
                 result = PartitionProduceResponse(index=part.index, base_offset=-1)
                 results.append(result)
+                partition = None
                 try:
                     if run.version >= FIRST_TOPIC_ID_VERSION:
                         name = self.partitions.topic_name(topic.topic_id)
@@ -180,6 +184,7 @@ class ProduceHandler:
                 except KafkaError as error:
                     record_error(result, error)
                     self.counters.record_failed_produce(name)
+                    self._record_refusal(run, partition or name or topic.topic_id, part, error)
                     has_errors = True
         if run.acks == ACKS_NONE:
             no_response(pending.response)
@@ -213,6 +218,7 @@ class ProduceHandler:
             except KafkaError as refusal:
                 record_error(result, refusal)
                 self.counters.record_failed_produce(partition.topic_partition.topic)
+                self._record_refusal(run, partition, part, refusal)
                 self._add_leader_hints(run.context, pending.response)
             pending.end_wait()
 
@@ -237,6 +243,8 @@ class ProduceHandler:
                 group = partition.begin_group(self.timeouts.turn, run.context.charge)
             if partition.is_restricted:
                 partition.admission.check_batch(partition.log, group.ledger, header)
+            if self.postponed.batches:
+                check_order(self.postponed, partition.log, partition.topic_id, header)
             if part.unknown_tagged_fields:
                 check_index_tag(partition, part, header)
             appended = group.add(records, ((0, header),), run.terms, guard)
@@ -247,6 +255,7 @@ class ProduceHandler:
                 raise
             assert group is not None
             self.counters.record_conflict(partition.topic_partition.topic)
+            record_refusal(self.postponed, partition.log, header, error, by_leader=True)
             record_error(result, conflict_error(error, part))
             self._acknowledgement(run, partition, group, ACKS_ALL).add(run.pending, result, conflict_end(partition))
             return
@@ -261,6 +270,22 @@ class ProduceHandler:
             acknowledgement = shared or self._acknowledgement(run, partition, group, acks)
             acknowledgement.count(header.record_count, len(records))
         acknowledgement.add(run.pending, result, appended.last_offset)
+
+    def _record_refusal(
+        self, run: AppendRun, target: Partition | str | Uuid, part: PartitionProduceData, error: KafkaError
+    ) -> None:
+        """Keep later batches behind a refused one. ``target`` is the topic if this broker lacks the partition."""
+        records = part.records
+        assert records is None or isinstance(records, memoryview)
+        try:
+            header = read_produce_batch(records, run.version)
+        except KafkaError:
+            return
+        if isinstance(target, Partition):
+            target.producers_for(header)  # This writes the producer's accepted batches.
+            record_refusal(self.postponed, target.log, header, error, by_leader=target.is_leader)
+        elif error.retriable:
+            self.postponed.record((target, part.index), header, by_leader=False)
 
     def _acknowledgement(self, run: AppendRun, partition: Partition, group: AppendGroup, acks: int) -> Acknowledgement:
         """Return a new wait, which begins with the write of ``group``. With acks=0 it ends there too."""

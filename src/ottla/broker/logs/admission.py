@@ -10,9 +10,7 @@ from ottla.replication.leader import LeaderLedger
 from ottla.storage.directories.reserve import Reserve
 from ottla.storage.errors import storage_error
 from ottla.storage.log import Log
-from ottla.transactions.postponed import PostponedBatches
 
-POSTPONED_PRODUCERS_MAX: Final = 1000
 REMEDY: Final = "Writes resume when there is space: delete a topic or records, lower the retention, or enlarge the disk"
 
 
@@ -24,14 +22,12 @@ def is_exempt(topic: str, patterns: Sequence[str]) -> bool:
 class Admission:
     """``reserves`` are by log directory. The methods take the log, because a replica can move to another one."""
 
-    __slots__ = ("_is_exempt", "_node_id", "_postponed", "_reserves")
+    __slots__ = ("_is_exempt", "_node_id", "_reserves")
 
     def __init__(self, node_id: int, reserves: Mapping[str, Reserve], *, is_exempt: bool = False) -> None:
         self._node_id = node_id
         self._reserves = reserves
         self._is_exempt = is_exempt
-        self._postponed: PostponedBatches | None = None
-        """Exists from the first refusal until all refused producers have retried."""
 
     def has_room(self, log: Log) -> bool:
         reserve = self._reserves.get(log.log_directory)
@@ -41,21 +37,14 @@ class Admission:
         """Return True if ``check_batch`` may refuse a batch."""
         reserve = self._reserves.get(log.log_directory)
         is_full = reserve is not None and reserve.space.is_full
-        return is_full or self._postponed is not None or bool(ledger.needed_without_room())
+        return is_full or bool(ledger.needed_without_room())
 
     def check_batch(self, log: Log, ledger: LeaderLedger, header: BatchHeader) -> None:
-        """Raise a retriable ``KafkaError`` for a producer's batch that has no room, or would overtake such a batch."""
+        """Raise a retriable ``KafkaError`` for a producer's batch that has no room."""
         cause = self._cause(log, ledger)
         # The retry of a stored batch needs no space, and its producer should learn that it is stored.
         if cause is not None and log.producers.duplicate_of(header) is None:
-            if self._postponed is None:
-                self._postponed = PostponedBatches(POSTPONED_PRODUCERS_MAX)
-            self._postponed.record(log.topic_partition, header, log.producers)
             raise storage_error(f"{cause}. {REMEDY}")
-        if self._postponed is not None:
-            self._postponed.check(log.topic_partition, header, log.producers)
-            if not len(self._postponed):
-                self._postponed = None
 
     def _cause(self, log: Log, ledger: LeaderLedger) -> str | None:
         if not self.has_room(log):

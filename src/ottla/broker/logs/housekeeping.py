@@ -149,6 +149,7 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
 
     async def release_idle(self) -> None:
         """Free the memory and the descriptors that a log has gathered, and gets back cheaply when it needs them."""
+        self.partitions.postponed.expire()
         async for partition in self.partitions.in_turns():
             local = partition.log
             # Only a busy partition needs the positions of many batches. A quiet one would gather 80 kB over days.

@@ -168,6 +168,9 @@ class AppendGroup:
     def has_batch_of(self, producer_id: int) -> bool:
         return producer_id in self._producer_ids
 
+    def headers(self) -> list[BatchHeader]:
+        return [header for _, header in self._headers]
+
     def add(
         self, records: memoryview | bytes, headers: Headers, terms: AppendTerms, guard: Guard | None
     ) -> AppendResult:
@@ -244,8 +247,6 @@ class AppendGroup:
     def _find_duplicate(self, headers: Headers, guard: Guard | None) -> AppendResult | None:
         """Return the result of an earlier attempt. Raises ``KafkaError`` for a wrong sequence or transaction."""
         log, state = self._log, self._state
-        if state.conditions is not None:
-            state.conditions.check_order(log, headers)
         for _, header in headers:
             if header.producer_id < 0:
                 continue

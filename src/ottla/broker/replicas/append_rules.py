@@ -7,12 +7,14 @@ from msgspec import Struct
 
 from ottla.broker.replicas.partition_protocols import Marker
 from ottla.config.log import LogConfig
+from ottla.model import Uuid
 from ottla.records.batch import BatchHeader, Codec, TimestampType
 from ottla.records.compression import DECOMPRESSED_BYTES_MAX, CompressionLevels
 from ottla.records.control import end_transaction_batch
 from ottla.records.origin import Origin
 from ottla.records.validate import ProduceRules, RecordError, RecordsRejected
 from ottla.storage.log import Log
+from ottla.transactions.postponed import PostponedBatches
 from ottla.wire.errors import ErrorCode, KafkaError
 
 Headers: TypeAlias = Sequence[tuple[int, BatchHeader]]
@@ -93,3 +95,23 @@ def require_key_index(log: Log) -> None:
     if log.key_index is None or not log.config.key_index:
         topic = log.topic_partition.topic
         raise KafkaError(ErrorCode.INVALID_CONFIG, f"The topic {topic} has no key index: set ottla.key.index=true")
+
+
+def check_order(postponed: PostponedBatches, log: Log, topic_id: Uuid, header: BatchHeader) -> None:
+    """Raise ``KafkaError`` for a producer's batch that would overtake a refused one."""
+    for topic in (topic_id, log.topic_partition.topic):
+        postponed.check((topic, log.topic_partition.partition), header, log.producers)
+
+
+def record_refusal(
+    postponed: PostponedBatches, log: Log, header: BatchHeader, error: KafkaError, *, by_leader: bool
+) -> None:
+    """Record that a producer's batch was not appended, for ``check_order``."""
+    # CORRUPT_MESSAGE is retriable only for some clients, and the header of such a batch may be wrong.
+    if error.retriable and error.code is not ErrorCode.CORRUPT_MESSAGE:
+        log.producers.record_postponement(header)
+        postponed.record(log.topic_partition, header, by_leader=by_leader)
+    elif log.key_index is not None and log.producers.get(header.producer_id) is None:
+        postponed.record_rejected(log.topic_partition, header)
+    else:
+        postponed.forget(log.topic_partition, header)

@@ -8,7 +8,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ottla.broker.replicas.append_rules import Headers, IndexReads, OffsetConflict
+from ottla.broker.replicas.append_rules import IndexReads, OffsetConflict
 from ottla.broker.replicas.indexed_log import IndexedLog
 from ottla.keys.conditional_batch import Condition, read_conditions, without_conditions
 from ottla.keys.conditions import find_conflicts, find_equal_record, find_first_attempt, find_misplaced
@@ -21,7 +21,6 @@ from ottla.records.scan import scan
 from ottla.records.validate import ProduceRules, RecordsRejected, Validated
 from ottla.runtime.logging import get_logger
 from ottla.storage.log import Log
-from ottla.transactions.postponed import PostponedBatches
 from ottla.transactions.producer_state import Duplicate
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -30,7 +29,6 @@ logger = get_logger(__name__)
 TRY_AGAIN: Final = ErrorCode.NOT_ENOUGH_REPLICAS
 """All clients retry it and know that nothing was appended. Apache Kafka uses it so for unverified transactions."""
 WARNING_INTERVAL_MS: Final = 60_000
-POSTPONED_PRODUCERS_MAX: Final = 1000
 
 
 class ConditionalAppends:
@@ -40,13 +38,7 @@ class ConditionalAppends:
         self._partition_count = partition_count
         self._latest = LatestRecords()
         self._erasure_count = 0
-        self._postponed = PostponedBatches(POSTPONED_PRODUCERS_MAX)
         self._next_warning_ms = 0
-
-    def check_order(self, log: Log, headers: Headers) -> None:
-        """Raise ``KafkaError`` for a batch behind a refused one. Call this before the sequence check."""
-        for _, header in headers:
-            self._postponed.check(log.topic_partition, header, log.producers)
 
     def admit(
         self, log: Log, validated: Validated, rules: ProduceRules, now_ms: int, reads: IndexReads
@@ -56,12 +48,8 @@ class ConditionalAppends:
         try:
             return self._admit(log, validated, rules, now_ms, reads)
         except KafkaError as error:
-            if error.code is TRY_AGAIN:
-                self._postponed.record(log.topic_partition, header, log.producers)
-                raise
-            log.producers.record_refusal(header)
-            if _is_unknown_producer(log, header):
-                self._postponed.record_rejected(log.topic_partition, header)
+            if not error.retriable:
+                log.producers.record_refusal(header)
             raise
 
     def _admit(

@@ -75,6 +75,7 @@ class Partitions:
         self._node_id = node_id
         self._store = store
         self._settings = settings
+        self.postponed = settings.postponed
         self._clock = clock
         self._properties = properties
         """Returns the broker's present settings. They are updated before ``on_image`` is called."""

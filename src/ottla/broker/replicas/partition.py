@@ -21,11 +21,11 @@ import asyncio
 from collections.abc import Callable
 from functools import partial
 
-from msgspec import Struct
+from msgspec import Struct, field
 
 from ottla.broker.logs.admission import Admission
 from ottla.broker.replicas.append_group import AppendGroup, AppendResult, AppendState, AppendTerms
-from ottla.broker.replicas.append_rules import Headers, marker_batch
+from ottla.broker.replicas.append_rules import Headers, marker_batch, record_refusal
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
 from ottla.broker.replicas.partition_state import state_of
@@ -43,6 +43,7 @@ from ottla.runtime.logging import get_logger
 from ottla.runtime.turn import Callback, Turn
 from ottla.storage.log import Log
 from ottla.storage.segments.file_region import FileRegion
+from ottla.transactions.postponed import PostponedBatches
 from ottla.transactions.producer_state import ProducerStateTable
 from ottla.transactions.verification import Asker, Guard
 from ottla.wire.disk_status import NO_ROOM
@@ -68,6 +69,7 @@ class PartitionSettings(Struct, frozen=True, kw_only=True):
     replica_lag_time_max_ms: int
     propose_isr: Callable[["Partition", IsrChange], None]
     verify_transactions: Callable[[], bool] = lambda: True
+    postponed: PostponedBatches = field(default_factory=PostponedBatches)
 
 
 class Partition:
@@ -323,11 +325,16 @@ class Partition:
             self._write(group)
         except KafkaError as error:
             # A new error: the frames of this one and its cause refer to the group, which would be a reference cycle.
-            group.finish(KafkaError(error.code, error.message))
+            self._refuse_group(group, KafkaError(error.code, error.message))
         except Exception as error:  # A bug. The dispatch handles it, as if the handler had raised it.
             group.finish(error)
         else:
             group.finish(None)
+
+    def _refuse_group(self, group: AppendGroup, error: KafkaError) -> None:
+        for header in group.headers():
+            record_refusal(self._settings.postponed, self.log, header, error, by_leader=self.is_leader)
+        group.finish(error)
 
     def _write(self, group: AppendGroup) -> None:
         size = group.size
@@ -670,7 +677,7 @@ class Partition:
         self.idle_watchers.wake()
         if (group := self.open_group) is not None:
             self.open_group = None
-            group.finish(error)
+            self._refuse_group(group, error)
         self._acknowledgements.fail(error)
         self._flush_waiters.fail(error)
         self._deletions.fail(error)

@@ -34,7 +34,6 @@ from ottla.records.produce_batch import read_produce_batch
 from ottla.runtime.clock import Clock
 from ottla.runtime.metrics import Exposition
 from ottla.runtime.supervisor import Supervisor
-from ottla.transactions.postponed import PostponedBatches
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.produce_request import PartitionProduceData
 
@@ -81,7 +80,6 @@ class SchemaValidation:
         self._verdicts = Verdicts(self._registry, self._settings, supervisor)
         self._decoders = Decoders(self._settings)
         self.refusals = Refusals(clock)
-        self._postponed = PostponedBatches()
         self._first_arrivals: OrderedDict[tuple[TopicPartition, BatchHeader], int] = OrderedDict()
         """Of undecided batches. A retry keeps it, or a slow registry's rejection would always be too old for it."""
         self._queues: dict[Connection | None, _Queues] = {}
@@ -121,7 +119,6 @@ class SchemaValidation:
             part.records = memoryview(bytearray(records))
             self._enqueue(batch, part.records, self._lookup_deadline(acks), resume)
             return False
-        self._check_order(batch)
         return True
 
     def backlog(self, context: RequestContext) -> list[asyncio.Task[None]]:
@@ -156,10 +153,6 @@ class SchemaValidation:
             sees_any=partial(self._authorization.sees_any, context),
         )
         return _Batch(context=context, partition=partition, header=header, check=check)
-
-    def _check_order(self, batch: _Batch) -> None:
-        partition, header = batch.partition, batch.header
-        self._postponed.check(partition.topic_partition, header, partition.producers_for(header))
 
     def _lookup_deadline(self, acks: int) -> float:
         if acks == 0:
@@ -203,23 +196,19 @@ class SchemaValidation:
         """Return the final error of a batch that has waited. Meanwhile another attempt may have been appended."""
         try:
             batch.partition.require_serving()
-            if error is None or _is_duplicate(batch):
-                self._check_order(batch)
-                return None
         except KafkaError as refusal:
             return refusal
+        if error is None or _is_duplicate(batch):
+            return None
         self._record_refusal(batch, error)
         return error
 
     def _record_refusal(self, batch: _Batch, error: KafkaError) -> None:
         place = batch.partition.topic_partition
         self.refusals.record(place.topic, batch.context, error)
-        producers = batch.partition.producers_for(batch.header)
         if not isinstance(error, Undecided):
-            self._postponed.forget(place, batch.header)
-            producers.record_refusal(batch.header)
+            batch.partition.producers_for(batch.header).record_refusal(batch.header)
             return
-        self._postponed.record(place, batch.header, producers)
         self._first_arrivals[place, batch.header] = batch.check.arrived
         if len(self._first_arrivals) > RETRIES_MAX:
             self._first_arrivals.popitem(last=False)
