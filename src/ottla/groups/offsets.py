@@ -69,9 +69,9 @@ class OffsetTable:
                 if current is None or current.log_offset < entry.log_offset:
                     self._put(key, entry)
 
-    def pack(self, is_idle: Callable[[str], bool]) -> None:
-        """Compress the committed offsets of the groups for whose id ``is_idle`` returns True."""
-        self._by_group.pack(lambda group_id, _: is_idle(group_id))
+    def pack(self, is_idle: Callable[[str], bool]) -> Iterator[int]:
+        """Compress the offsets of the groups for whose id ``is_idle`` returns True, as work for ``run_step``."""
+        return self._by_group.pack(lambda group_id, _: is_idle(group_id))
 
     # -- look-ups
 

@@ -62,7 +62,7 @@ from ottla.groups.records import (
 )
 from ottla.groups.settings import GroupSettings
 from ottla.model import Decision, Uuid
-from ottla.model.packed_dict import PackedDict
+from ottla.model.packed_dict import PackedDict, run_step
 from ottla.wire.errors import ErrorCode, KafkaError
 
 if TYPE_CHECKING:
@@ -87,6 +87,8 @@ class GroupShard:
         "_membership",
         "_offsets",
         "_settings",
+        "_sweep",
+        "_tombstones",
     )
 
     def __init__(self, *, settings: GroupSettings, random: Random) -> None:
@@ -100,6 +102,10 @@ class GroupShard:
         self._context = ShardContext(settings=settings, random=random, find=self._group)
         self._consumers, self._classic_members = self._build_consumers()
         self._is_live = False
+        self._sweep: Iterator[int] | None = None
+        """The running check of offset retention."""
+        self._tombstones: list[ShardRecord] = []
+        """Of its present step."""
 
     def _build_consumers(self) -> tuple[ConsumerMembership, ClassicMembers]:
         context = ConsumerContext(self._context, self._deadlines)
@@ -420,7 +426,7 @@ class GroupShard:
             return step.decision()
         match key.purpose:
             case Purpose.EXPIRY:
-                return self._expire(step)
+                return self._expire(now_ms)
             case Purpose.SESSION:
                 self._membership.on_session_deadline(key.group_id, key.member_id, step)
             case Purpose.JOIN:
@@ -439,28 +445,37 @@ class GroupShard:
                 assert_never(key.purpose)
         return step.decision()
 
-    def _expire(self, step: Step) -> ShardDecision:
+    def _expire(self, now_ms: int) -> ShardDecision:
+        """Take one step of the check of offset retention. Commands are served before the next one."""
+        if self._sweep is None:
+            self._sweep = self._expire_and_pack(now_ms)
+        pause_ms = 1
+        if run_step(self._sweep):
+            self._sweep = None
+            pause_ms = self._settings.offsets_retention_check_interval_ms
+        self._deadlines.schedule(DeadlineKey(Purpose.EXPIRY), now_ms + pause_ms)
+        records = tuple(self._tombstones)
+        self._tombstones.clear()
+        return Decision(records=records, atomic=False)
+
+    def _expire_and_pack(self, now_ms: int) -> Iterator[int]:
         """Delete expired offsets, and empty groups without offsets. Compress the other empty groups."""
-        settings = self._settings
-        self._deadlines.schedule(
-            DeadlineKey(Purpose.EXPIRY), step.now_ms + settings.offsets_retention_check_interval_ms
-        )
         for group in self._all_groups():
-            tombstones, nothing_left = self._offsets.expired(group, step.now_ms, settings.offsets_retention_ms)
-            step.records += tombstones
+            tombstones, nothing_left = self._offsets.expired(group, now_ms, self._settings.offsets_retention_ms)
+            self._tombstones += tombstones
             has_pending = isinstance(group, ClassicGroup) and bool(group.pending_join)
             if nothing_left and group.is_empty and group.kind is not GroupKind.SHARE and not has_pending:
-                step.records += group.tombstones()
-        self._pack_idle()
-        return Decision(records=tuple(step.records), atomic=False)
+                self._tombstones += group.tombstones()
+            yield 1
+        yield from self._classic.pack(lambda _, group: group.is_idle)
+        yield from self._consumer.pack(lambda _, group: group.is_idle)
+        yield from self._offsets.pack(lambda group_id: not self._is_in_use(group_id))
 
-    def _pack_idle(self) -> None:
-        self._classic.pack(lambda _, group: group.is_idle)
-        self._consumer.pack(lambda _, group: group.is_idle)
-        in_use = {*self._classic.objects, *self._consumer.objects}
-        for of_kind in self._kinds.values():
-            in_use.update(group_id for group_id, group in of_kind.groups.items() if not group.is_empty)
-        self._offsets.pack(lambda group_id: group_id not in in_use)
+    def _is_in_use(self, group_id: str) -> bool:
+        other = self._of_other_kind(group_id)
+        if other is not None:
+            return not other.is_empty
+        return group_id in self._classic.objects or group_id in self._consumer.objects
 
     # -- the log
 
@@ -533,6 +548,13 @@ class GroupShard:
                 return of_kind.groups[group_id]
         return self._consumer.get(group_id) or self._classic.get(group_id)
 
+    def _of_other_kind(self, group_id: str) -> Group | None:
+        """Return the share or streams group with this id."""
+        for of_kind in self._kinds.values():
+            if group_id in of_kind.groups:
+                return of_kind.groups[group_id]
+        return None
+
     def _is_share_group(self, group_id: str) -> bool:
         return GroupKind.SHARE in self._kinds and group_id in self.share.groups
 
@@ -543,10 +565,14 @@ class GroupShard:
         return group
 
     def _all_groups(self) -> Iterator[Group]:
-        """Yield the groups for reading, one at a time. Of groups with the same id, ``_group`` returns the same one."""
-        others = {group_id: group for of_kind in self._kinds.values() for group_id, group in of_kind.groups.items()}
-        for group_id, classic in self._classic.items():
-            if group_id not in others and group_id not in self._consumer:
+        """Yield the groups for reading, one at a time. Of groups with the same id, ``_group`` returns the same one.
+
+        Commands may run in between: each group is looked up just before it is yielded.
+        """
+        for classic in self._classic.scan():
+            if self._of_other_kind(classic.group_id) is None and classic.group_id not in self._consumer:
                 yield classic
-        yield from (group for group_id, group in self._consumer.items() if group_id not in others)
-        yield from others.values()
+        yield from (group for group in self._consumer.scan() if self._of_other_kind(group.group_id) is None)
+        for group_id in {group_id: None for of_kind in self._kinds.values() for group_id in of_kind.groups}:
+            if (other := self._of_other_kind(group_id)) is not None:
+                yield other

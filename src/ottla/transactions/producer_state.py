@@ -19,7 +19,7 @@ Invariants: the first offsets of ``ongoing`` transactions ascend in the order of
 """
 
 import struct
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from typing import Final, NamedTuple
 
 from msgspec import Struct
@@ -61,8 +61,6 @@ RETURN_MS: Final = 10 * 60 * 1000
 """How long a producer is kept after a load if only the timestamps of its records indicate that it has expired."""
 IDLE_MS: Final = 60_000
 """A producer that has not appended for this long is kept compressed."""
-PACKED_AT_ONCE_MAX: Final = 1000
-"""So many producers take about 10 ms. After a restart, all producers of a partition are idle together."""
 NO_COORDINATOR_EPOCH: Final = -1
 EPOCH_MAX: Final = 2**15 - 1
 _CLIENT: Final = Origin.CLIENT
@@ -182,6 +180,19 @@ class ProducerState:
         base, active_after_ms, _ = times
         return base + max(0, active_after_ms)
 
+    def snapshot_entry(self) -> bytes:
+        """Return the encoded ``ProducerSnapshotEntry``."""
+        return _SNAPSHOT_ENTRY.pack(
+            self.producer_id,
+            self.producer_epoch,
+            self.last_sequence,
+            self.last_offset,
+            self.batches[-1].offset_delta if self.batches else 0,
+            self.last_timestamp,
+            self.coordinator_epoch,
+            -1 if self.transaction_first_offset is None else self.transaction_first_offset,
+        )
+
     @property
     def last_sequence(self) -> int:
         return self.batches[-1].last_sequence if self.batches else NO_SEQUENCE
@@ -217,7 +228,7 @@ class ProducerStateTable:
         self.recall: Callable[[int, int], Sequence[BatchHeader]] = _nothing_recalled
         """Reads from the log the data batches of a producer id that are close below an offset, in order."""
         self._producers: PackedDict[int, ProducerState] = PackedDict(
-            ProducerState.to_row, ProducerState.from_row, ProducerState.idle_since_ms
+            ProducerState.to_row, ProducerState.from_row, ProducerState.idle_since_ms, ProducerState.snapshot_entry
         )
         self._ongoing: dict[int, int] = {}
         """Producer id by the first offset of each open transaction, in ascending order."""
@@ -446,41 +457,39 @@ class ProducerStateTable:
         The idle time starts at the later of the last record's timestamp (as in Kafka) and the last append, so an active
         producer that writes old data does not expire.
         """
-        expired = [
-            state.producer_id
-            for state in self._producers.values_until(now_ms - self.expiration_ms)
-            if state.transaction_first_offset is None
+        candidates = self._producers.scan(now_ms - self.expiration_ms)
+        return [state.producer_id for state in candidates if self._remove_if_expired(state, now_ms)]
+
+    def expire_in_steps(self, now_ms: int) -> Iterator[int]:
+        """Do the same as ``expire``, and then ``pack_idle``, as work for ``run_step``."""
+        for state in self._producers.scan(now_ms - self.expiration_ms):
+            self._remove_if_expired(state, now_ms)
+            yield 1
+        yield from self.pack_idle(now_ms)
+
+    def _remove_if_expired(self, state: ProducerState, now_ms: int) -> bool:
+        is_expired = (
+            state.transaction_first_offset is None
             and now_ms >= state.known_until_ms
             and now_ms - max(state.last_timestamp, state.active_ms) >= self.expiration_ms
-        ]
-        for producer_id in expired:
-            del self._producers[producer_id]
-        return expired
+        )
+        if is_expired:
+            del self._producers[state.producer_id]
+        return is_expired
 
-    def pack_idle(self, now_ms: int) -> bool:
-        """Compress idle producers, whose duplicates are still detected. Return False if another call is needed."""
+    def pack_idle(self, now_ms: int) -> Iterator[int]:
+        """Compress idle producers, whose duplicates are still detected, as work for ``run_step``."""
         return self._producers.pack(
-            lambda _, state: state.transaction_first_offset is None and now_ms - state.active_ms >= IDLE_MS,
-            PACKED_AT_ONCE_MAX,
+            lambda _, state: state.transaction_first_offset is None and now_ms - state.active_ms >= IDLE_MS
         )
 
     def snapshot(self) -> list[ProducerSnapshotEntry]:
         """Return the content of a ``.snapshot`` file, which has only the last batch of each producer."""
-        return [
-            ProducerSnapshotEntry(
-                producer_id=state.producer_id,
-                producer_epoch=state.producer_epoch,
-                last_sequence=state.last_sequence,
-                last_offset=state.last_offset,
-                offset_delta=state.batches[-1].offset_delta if state.batches else 0,
-                timestamp=state.last_timestamp,
-                coordinator_epoch=state.coordinator_epoch,
-                transaction_first_offset=(
-                    -1 if state.transaction_first_offset is None else state.transaction_first_offset
-                ),
-            )
-            for state in self._producers.values()
-        ]
+        return list(map(ProducerSnapshotEntry._make, _SNAPSHOT_ENTRY.iter_unpack(self._producers.exported())))
+
+    def encoded_snapshot(self) -> bytes:
+        """Return the bytes of a ``.snapshot`` file, without making an object for each producer."""
+        return _with_header(self._producers.exported())
 
     def load(self, entries: Iterable[ProducerSnapshotEntry], now_ms: int, written_ms: int = NO_TIMESTAMP) -> None:
         """Load a snapshot that was written at ``written_ms``, without the producers that have expired at ``now_ms``.
@@ -582,9 +591,12 @@ class CorruptSnapshot(ValueError):
 
 def encode_snapshot(entries: Iterable[ProducerSnapshotEntry]) -> bytes:
     """Return the bytes of a ``.snapshot`` file."""
-    packed = [_SNAPSHOT_ENTRY.pack(*entry) for entry in entries]
-    covered = _SNAPSHOT_COUNT.pack(len(packed)) + b"".join(packed)
-    return _SNAPSHOT_HEADER.pack(SNAPSHOT_VERSION, crc32c(covered), len(packed)) + covered[_SNAPSHOT_COUNT.size :]
+    return _with_header(b"".join(_SNAPSHOT_ENTRY.pack(*entry) for entry in entries))
+
+
+def _with_header(entries: bytes) -> bytes:
+    count = len(entries) // _SNAPSHOT_ENTRY.size
+    return _SNAPSHOT_HEADER.pack(SNAPSHOT_VERSION, crc32c(_SNAPSHOT_COUNT.pack(count) + entries), count) + entries
 
 
 def decode_snapshot(data: bytes | bytearray | memoryview) -> list[ProducerSnapshotEntry]:

@@ -9,11 +9,11 @@ Errors follow Kafka 4.3.1, with one difference: Kafka answers CONCURRENT_TRANSAC
 Here the next command is decided on the state after that record, and its answer waits until the log is written.
 """
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from typing import Final, TypeAlias
 
 from ottla.model import Decision
-from ottla.model.packed_dict import PackedDict
+from ottla.model.packed_dict import PackedDict, run_step
 from ottla.records.batch import NO_PRODUCER_EPOCH, NO_PRODUCER_ID
 from ottla.transactions.commands import (
     AddPartitions,
@@ -51,15 +51,32 @@ class TransactionShard:
     ``next_producer_id`` returns an id that is unique in the cluster, or raises ``KafkaError`` if none is available.
     """
 
-    __slots__ = ("_next_abort_ms", "_next_expiry_ms", "_next_producer_id", "_open", "_settings", "_transactions")
+    __slots__ = (
+        "_next_abort_ms",
+        "_next_expiry_ms",
+        "_next_producer_id",
+        "_open",
+        "_settings",
+        "_sweep",
+        "_sweep_at_ms",
+        "_tombstones",
+        "_transactions",
+    )
 
     def __init__(self, *, settings: TransactionSettings, next_producer_id: Callable[[], int]) -> None:
         self._settings = settings
         self._next_producer_id = next_producer_id
-        self._transactions: PackedDict[str, Transaction] = PackedDict(Transaction.to_row, Transaction.from_row)
+        self._transactions: PackedDict[str, Transaction] = PackedDict(
+            Transaction.to_row, Transaction.from_row, Transaction.updated_ms_of
+        )
         self._open: dict[str, None] = {}
         self._next_abort_ms = 0
         self._next_expiry_ms = 0
+        self._sweep: Iterator[int] | None = None
+        """The running expiry check or compression. Its next step is due at ``_sweep_at_ms``."""
+        self._sweep_at_ms = 0
+        self._tombstones: list[TransactionRecord] = []
+        """Of the present step."""
 
     def reconfigure(self, settings: TransactionSettings) -> None:
         """Use other limits and times from the next command on."""
@@ -145,9 +162,8 @@ class TransactionShard:
     # -- time
 
     def next_deadline(self) -> int | None:
-        if self._open:
-            return min(self._next_abort_ms, self._next_expiry_ms)
-        return self._next_expiry_ms
+        at_ms = self._next_expiry_ms if self._sweep is None else self._sweep_at_ms
+        return min(self._next_abort_ms, at_ms) if self._open else at_ms
 
     def on_deadline(self, now_ms: int) -> TransactionDecision:
         """Abort transactions after their timeout and delete unused ids; each check has an interval of its own."""
@@ -155,18 +171,26 @@ class TransactionShard:
         if now_ms >= self._next_abort_ms:
             self._next_abort_ms = now_ms + self._settings.abort_interval_ms
             records += self._abort_timed_out(now_ms)
+        if self._sweep is None:
+            self._sweep = self._expire_and_pack(now_ms)
+        if run_step(self._sweep):
+            self._sweep = None
+        self._sweep_at_ms = now_ms + 1  # Commands are served in between.
+        records += self._tombstones
+        self._tombstones.clear()
+        return Decision(records=tuple(records), atomic=False)
+
+    def _expire_and_pack(self, now_ms: int) -> Iterator[int]:
         if now_ms >= self._next_expiry_ms:
             self._next_expiry_ms = now_ms + self._settings.expiration_interval_ms
             oldest_ms = now_ms - self._settings.id_expiration_ms
-            records += [
-                TransactionRecord(known.transactional_id, None)
-                for known in self._transactions.values()
-                if known.state in IDLE and known.updated_ms <= oldest_ms
-            ]
-        self._transactions.pack(
+            for known in self._transactions.scan(oldest_ms):
+                if known.state in IDLE and known.updated_ms <= oldest_ms:
+                    self._tombstones.append(TransactionRecord(known.transactional_id, None))
+                yield 1
+        yield from self._transactions.pack(
             lambda _, known: known.state in IDLE and not known.partitions and now_ms - known.updated_ms >= IDLE_MS
         )
-        return Decision(records=tuple(records), atomic=False)
 
     def _abort_timed_out(self, now_ms: int) -> Iterable[TransactionRecord]:
         for transactional_id in self._open:

@@ -107,6 +107,11 @@ class Transaction(Struct, frozen=True, kw_only=True):
         fields["state"] = TransactionState(fields["state"])
         return cls(**fields)
 
+    @staticmethod
+    def updated_ms_of(row: Row) -> int:
+        updated_ms: int = row[Transaction.__struct_fields__.index("updated_ms") - 1]
+        return updated_ms
+
     # -- changes of state --------------------------------------------------------------------------------------------
 
     def bump_epoch(self, now_ms: int, timeout_ms: int, *, last_epoch: int) -> "Transaction":

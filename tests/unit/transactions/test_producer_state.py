@@ -267,12 +267,24 @@ def test_expiry_reads_only_the_packed_producers_near_the_expired_ones(monkeypatc
     for pid in range(1000):
         log.append(header(0, pid=pid, timestamp=5), now_ms=1000 + pid)
         if pid % 100 == 99:
-            log.table.pack_idle(10**5)
+            list(log.table.pack_idle(10**5))
     assert (log.table.expire(10**6 + 999), read) == ([], set())
     assert log.table.expire(10**6 + 1001) == [0, 1]
     assert len(read) <= PAGE_ROWS_MAX
     log.table.expiration_ms -= 500
     assert log.table.expire(10**6 + 1001) == list(range(2, 502))
+
+
+def test_a_snapshot_unpacks_no_producer(monkeypatch: pytest.MonkeyPatch) -> None:
+    log = Partition()
+    for pid in range(300):
+        log.append(header(3, 2, pid=pid, epoch=pid % 3, timestamp=pid))
+    list(log.table.pack_idle(10**5))
+    log.append(header(5, pid=9, timestamp=9))
+    monkeypatch.setattr(log.table._producers, "_from_row", None)
+    expected = [ProducerSnapshotEntry(pid, pid % 3, 4, 2 * pid + 1, 1, pid, -1, -1) for pid in range(300)]
+    expected[9] = ProducerSnapshotEntry(9, 0, 5, 600, 0, 9, -1, -1)
+    assert sorted(decode_snapshot(log.table.encoded_snapshot())) == expected
 
 
 def test_late_transactions_are_noticed() -> None:

@@ -6,7 +6,7 @@ end retention, which makes room. Blocking work is done in threads.
 """
 
 import asyncio
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
 from functools import partial
 from itertools import pairwise
 from typing import TYPE_CHECKING
@@ -16,6 +16,7 @@ from msgspec import Struct
 from ottla.broker.replicas.hosted_partitions import Partitions
 from ottla.config.broker import StorageConfig
 from ottla.model import TopicPartition
+from ottla.model.packed_dict import run_step
 from ottla.runtime.clock import Clock, ClockJumps
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
@@ -142,7 +143,7 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
             # twice. So all are kept until those from before the jump have expired by any clock.
             return
         async for partition in self.partitions.in_turns():
-            partition.expire_producers(now_ms, expiration_ms)
+            await run_in_steps(partition.expire_producers(now_ms, expiration_ms))
             if partition.is_leader and partition.log.producers.late_transaction(now_ms, self.transaction_ms_max):
                 # A coordinator ends its transactions sooner, so none knows this one. An administrator can end it.
                 log.warning("a transaction hangs", partition=partition.topic_partition)
@@ -158,9 +159,7 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
                 # Until its flush a file stays open: a new descriptor might not report an earlier write error.
                 if following.base_offset <= local.recovery_point:
                     sealed.release_files()
-            now_ms = self.clock.now_ms()
-            while not local.producers.pack_idle(now_ms):  # noqa: ASYNC110 - each call does a part of the work
-                await asyncio.sleep(0)
+            await run_in_steps(local.producers.pack_idle(self.clock.now_ms()))
 
     async def check_followers(self) -> None:
         if self.jumps.happened_within(self.lag_time_ms_max):
@@ -169,6 +168,11 @@ class Housekeeping(Struct, frozen=True, kw_only=True):
 
     async def drop_overdue(self) -> None:
         self.close_overdue()
+
+
+async def run_in_steps(work: Iterator[int]) -> None:
+    while not run_step(work):  # noqa: ASYNC110 - each call does a part of the work
+        await asyncio.sleep(0)
 
 
 async def repeat(name: str, interval_ms: int, duty: Callable[[], Awaitable[None]]) -> None:

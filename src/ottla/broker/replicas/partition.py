@@ -18,7 +18,7 @@ waiting fetches and producers, and starts the next flush for the records appende
 """
 
 import asyncio
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import partial
 
 from msgspec import Struct, field
@@ -366,11 +366,11 @@ class Partition:
         self.require_serving()
         return self._appends.verifications.start(self.log.producers, asker, now_ms, adds_partition=adds_partition)
 
-    def expire_producers(self, now_ms: int, after_ms: int) -> None:
-        """Forget producers, and pending verifications of transactions, that were not used for ``after_ms``."""
+    def expire_producers(self, now_ms: int, after_ms: int) -> Iterator[int]:
+        """Forget producers and pending verifications that were unused for ``after_ms``, as work for ``run_step``."""
         self.log.producers.expiration_ms = after_ms
-        self.log.producers.expire(now_ms)
         self._appends.verifications.expire(now_ms, after_ms)
+        yield from self.log.producers.expire_in_steps(now_ms)
 
     # -- acknowledgement ---------------------------------------------------------------------------------------------
 

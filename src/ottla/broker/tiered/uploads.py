@@ -30,7 +30,7 @@ from ottla.tiering.layout import (
 )
 from ottla.tiering.lineage import Epochs, RemoteSegment
 from ottla.tiering.remote_log import SegmentState
-from ottla.transactions.producer_state import ProducerStateTable, encode_snapshot
+from ottla.transactions.producer_state import ProducerStateTable
 
 DELETIONS_PER_RECORD_BATCH: Final = 100
 
@@ -68,7 +68,7 @@ def prepare_upload(log: Log, segment: Segment, next_offset: int, segment_id: Uui
             offsets=_entries(segment.offset_index.file),
             timestamps=_entries(segment.time_index.file),
             transactions=b"".join(txn_index.ENTRY.pack(txn_index.VERSION, *transaction) for transaction in aborted),
-            producers=encode_snapshot(producers.snapshot()),
+            producers=producers.encoded_snapshot(),
         ),
         lineage.between(0, next_offset),
     )

@@ -93,7 +93,7 @@ def cleaning_job(
         now_ms=now_ms,
         delete_retention_ms=log.config.delete_retention_ms,
         last_records={
-            state.producer_id: LastRecord(state.last_offset, state.producer_epoch) for state in log.producers.producers
+            last.producer_id: LastRecord(last.last_offset, last.producer_epoch) for last in log.producers.snapshot()
         },
         aborted_above=[aborted for aborted in log.aborted_transactions(upper, FOREVER) if aborted.last_offset >= upper],
         entries_max=config.entries_max,

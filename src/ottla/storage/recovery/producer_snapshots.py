@@ -16,7 +16,6 @@ from ottla.transactions.producer_state import (
     ProducerSnapshotEntry,
     ProducerStateTable,
     decode_snapshot,
-    encode_snapshot,
 )
 
 _log = get_logger("ottla.storage.recovery")
@@ -49,7 +48,7 @@ class ProducerSnapshots:
         fd = self._disk.open(path, create=True)
         try:
             self._disk.truncate(fd, 0)
-            self._disk.write(fd, encode_snapshot(table.snapshot()), 0)
+            self._disk.write(fd, table.encoded_snapshot(), 0)
         except OSError:
             self._disk.unlink_if_exists(path)
             raise

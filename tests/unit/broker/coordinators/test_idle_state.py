@@ -15,6 +15,7 @@ from ottla.groups.consumer.records import ConsumerGroupMetadata, GroupEpoch
 from ottla.groups.settings import GroupSettings
 from ottla.groups.shard import GroupShard
 from ottla.model import Decision, Uuid
+from ottla.model.packed_dict import STEP_ROWS
 from ottla.records.batch import BatchHeader
 from ottla.transactions.commands import InitProducerId
 from ottla.transactions.producer_state import Duplicate, ProducerState, ProducerStateTable
@@ -48,6 +49,18 @@ def carry_out(shard: GroupShard | TransactionShard, decision: Decision[Any, Any]
     return decision.response
 
 
+def run_deadlines(shard: GroupShard | TransactionShard, now_ms: int) -> list[int]:
+    """Run all steps of a check. Return the number of records of each."""
+    counts = []
+    while (deadline := shard.next_deadline()) is not None and deadline <= now_ms:
+        decision = shard.on_deadline(now_ms)
+        carry_out(shard, decision)
+        counts.append(len(decision.records))
+        assert shard.next_deadline() > now_ms, "commands are served between two steps"  # type: ignore[operator]
+        now_ms += 1
+    return counts
+
+
 def batch(producer_id: int, sequence: int) -> BatchHeader:
     return BatchHeader(0, 49, 0, 2, 0, 0, 0, NOW_MS, NOW_MS + producer_id + sequence, producer_id, 0, sequence, 1)
 
@@ -58,7 +71,7 @@ def test_the_retries_of_an_idle_producer_are_still_duplicates() -> None:
         for producer_id in range(ITEMS):
             for sequence in range(2):
                 table.record(batch(producer_id, sequence), 2 * producer_id + sequence, NOW_MS)
-        table.pack_idle(NOW_MS + HOUR_MS)
+        list(table.pack_idle(NOW_MS + HOUR_MS))
         return table
 
     table, size = with_bytes_per_item(build)
@@ -80,7 +93,7 @@ def test_an_idle_transactional_id_keeps_its_producer_id_and_epoch() -> None:
         shard = TransactionShard(settings=TransactionSettings(), next_producer_id=iter(range(ITEMS)).__next__)
         for number in range(ITEMS):
             initialize(shard, number)
-        carry_out(shard, shard.on_deadline(NOW_MS + HOUR_MS))
+        run_deadlines(shard, NOW_MS + HOUR_MS)
         return shard
 
     shard, size = with_bytes_per_item(build)
@@ -88,7 +101,13 @@ def test_an_idle_transactional_id_keeps_its_producer_id_and_epoch() -> None:
     assert shard.describe("payments-7").response.state.display == "Empty"  # type: ignore[attr-defined]
     again = initialize(shard, 200)
     assert (again.producer_id, again.producer_epoch) == (200, 1)
-    assert len(shard.on_deadline(NOW_MS + 8 * 24 * HOUR_MS).records) == ITEMS
+    first = shard.on_deadline(NOW_MS + 8 * 24 * HOUR_MS)
+    carry_out(shard, first)
+    used = InitProducerId(transactional_id="payments-99", timeout_ms=1000)
+    assert carry_out(shard, shard.init_producer_id(used, NOW_MS + 8 * 24 * HOUR_MS)).producer_id == 99
+    counts = [len(first.records), *run_deadlines(shard, NOW_MS + 8 * 24 * HOUR_MS + 1)]
+    assert sum(counts) == ITEMS - 1, "an id that is used during the check stays"
+    assert max(counts) <= STEP_ROWS
 
 
 def test_an_idle_group_keeps_its_offsets_until_they_expire_or_their_topic_is_deleted() -> None:
@@ -100,7 +119,7 @@ def test_an_idle_group_keeps_its_offsets_until_they_expire_or_their_topic_is_del
                 shard.apply(ConsumerGroupMetadata(f"g{number}", GroupEpoch(epoch=3, metadata_hash=number)), 0)
             topics = tuple((name, TOPIC_ID, (OffsetToCommit(partition=0, offset=number),)) for name in ("old", "new"))
             carry_out(shard, shard.commit_offsets(CommitOffsets(group_id=f"g{number}", topics=topics), NOW_MS))
-        carry_out(shard, shard.on_deadline(NOW_MS + HOUR_MS))
+        run_deadlines(shard, NOW_MS + HOUR_MS)
         return shard
 
     def offsets_of(group_id: str) -> dict[str, int]:
@@ -115,10 +134,14 @@ def test_an_idle_group_keeps_its_offsets_until_they_expire_or_their_topic_is_del
     assert kinds() == ["classic"] * (ITEMS // 2) + ["consumer"] * (ITEMS // 2)
     assert offsets_of("g200") == {"old": 200, "new": 200}
     assert carry_out(shard, shard.delete_topics([("old", TOPIC_ID)])) == ITEMS
-    carry_out(shard, shard.on_deadline(NOW_MS + 2 * HOUR_MS))
+    run_deadlines(shard, NOW_MS + 2 * HOUR_MS)
     assert offsets_of("g201") == {"new": 201}
     carry_out(shard, shard.on_deadline(NOW_MS + 8 * 24 * HOUR_MS))
-    assert kinds() == []
+    assert len(kinds()) == ITEMS - STEP_ROWS
+    topics = (("new", TOPIC_ID, (OffsetToCommit(partition=0, offset=1),)),)
+    carry_out(shard, shard.commit_offsets(CommitOffsets(group_id="g99", topics=topics), NOW_MS + 8 * 24 * HOUR_MS))
+    run_deadlines(shard, NOW_MS + 8 * 24 * HOUR_MS + 1)
+    assert kinds() == ["consumer"], "a group that commits during the check stays"
 
 
 @pytest.mark.parametrize(

@@ -359,7 +359,7 @@ async def test_the_retry_of_an_accepted_batch_succeeds(make_topic, one_led, requ
         topic = Topic(topic.bench.killed(), [one_led(epoch=1)])
         request.addfinalizer(topic.bench.close)
     elif change == "expired producer":
-        topic.partition.expire_producers(2 * NOW, 1)
+        list(topic.partition.expire_producers(2 * NOW, 1))
     elif change != "none":
         topic.configure(key_index=False)
         topic.configure(key_index=change == "index rebuilt")

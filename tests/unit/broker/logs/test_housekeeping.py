@@ -1,11 +1,13 @@
 """What is done by the clock, called by hand."""
 
 import asyncio
+from itertools import pairwise
 
 from msgspec.structs import replace
 
 from ottla.broker.logs.housekeeping import TAIL_BATCHES_KEPT, Housekeeping
 from ottla.config.broker import BrokerConfig
+from ottla.model.packed_dict import STEP_ROWS
 from ottla.records.validate import Origin
 from ottla.replication.durability import FlushPolicy
 from ottla.runtime.clock import ClockJumps
@@ -66,7 +68,7 @@ def test_a_quiet_partition_forgets_the_positions_of_old_batches_and_still_finds_
     asyncio.run(main())
 
 
-def test_other_tasks_run_while_many_idle_producers_are_packed(make_bench, one_led):
+def test_other_tasks_run_while_many_idle_producers_are_packed_and_expire(make_bench, one_led):
     async def main():
         bench = make_bench(FlushPolicy.NEVER)
         bench.publish(orders=[one_led()])
@@ -79,9 +81,18 @@ def test_other_tasks_run_while_many_idle_producers_are_packed(make_bench, one_le
         while not release.done():
             unpacked.append(len(table._producers.objects))
             await asyncio.sleep(0)
-        assert unpacked == [2500, 1500, 500]
+        assert max(earlier - later for earlier, later in pairwise([*unpacked, 0])) <= 2 * STEP_ROWS
         assert not table._producers.objects
         assert table.snapshot() == before
+
+        bench.clock.advance(25 * 3_600_000)
+        expiry = asyncio.create_task(housekeeping(bench, []).expire_producers())
+        left = []
+        while not expiry.done():
+            left.append(len(table))
+            await asyncio.sleep(0)
+        assert max(earlier - later for earlier, later in pairwise([*left, 0])) <= STEP_ROWS
+        assert not len(table)
 
     asyncio.run(main())
 

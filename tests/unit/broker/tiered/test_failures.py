@@ -25,6 +25,7 @@ from ottla.records.documents import decode_document, encode_document
 from ottla.runtime.metrics import Exposition
 from ottla.runtime.object_store import ObjectStoreError
 from ottla.tiering.layout import Indexes, Manifest, Origin
+from ottla.transactions.producer_state import ProducerStateTable
 
 pytestmark = pytest.mark.slow
 
@@ -306,7 +307,12 @@ async def test_a_retry_leaves_a_segment_intact_that_its_first_attempt_has_finish
 ) -> None:
     # The snapshots of two attempts differ if a producer has expired in between.
     snapshots = (b"attempt %d" % number for number in count())
-    monkeypatch.setattr("ottla.broker.tiered.uploads.encode_snapshot", lambda _: next(snapshots))
+
+    class Changing(ProducerStateTable):
+        def encoded_snapshot(self) -> bytes:
+            return next(snapshots)
+
+    monkeypatch.setattr("ottla.broker.tiered.uploads.ProducerStateTable", Changing)
     record = RemoteWriter._record
     put = OwnedBucket.put_async
     late_writes: list[Callable[[], Awaitable[None]]] = []
