@@ -4,6 +4,7 @@ A throttle is set as Apache Kafka's own tool sets it: a rate on the live brokers
 topics. It is removed when none of these replicas is being added any more.
 """
 
+import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any, Final
@@ -117,7 +118,7 @@ async def is_throttling(admin: Admin, moves: Mapping[TopicPartition, Reassignmen
     topics = {ConfigResource("topic", partition.topic) for partition in moves}
     described = await admin.describe_configs(topics, names=THROTTLED) if topics else {}
     listed = {
-        resource.name: {replica.strip() for entry in entries for replica in (entry.value or "").split(",")}
+        resource.name: {_plain(replica) for entry in entries for replica in (entry.value or "").split(",")}
         for resource, entries in described.items()
         if not isinstance(entries, KafkaError)
     }
@@ -126,6 +127,11 @@ async def is_throttling(admin: Admin, moves: Mapping[TopicPartition, Reassignmen
         for partition, move in moves.items()
         for broker in move.adding
     )
+
+
+def _plain(replica: str) -> str:
+    """Return an entry of a list of throttled replicas without leading zeros (``membership.drain_throttle``)."""
+    return re.sub(r"\b0+(?=\d)", "", replica.strip())
 
 
 async def throttles(admin: Admin) -> Changes:
@@ -168,13 +174,18 @@ async def alter_throttles(admin: Admin, changes: Changes, warn: Warn) -> None:
 
 
 def _own(configs: Mapping[ConfigResource, list[ConfigValue] | KafkaError], source: str) -> Settings:
-    """Return the values that each resource has of its own."""
+    """Return the values that each resource has of its own, as they were written."""
     found = {
-        resource: {entry.name: entry.value for entry in entries if entry.source_name == source and entry.value}
+        resource: {entry.name: _as_written(entry) for entry in entries if entry.source_name == source and entry.value}
         for resource, entries in configs.items()
         if not isinstance(entries, KafkaError)
     }
     return {resource: values for resource, values in found.items() if values}
+
+
+def _as_written(entry: ConfigValue) -> str:
+    """Return the first synonym, because a broker may show the value itself as a parsed number."""
+    return (entry.synonyms[0].value if entry.synonyms else entry.value) or ""
 
 
 async def cancel(admin: Admin, partitions: Sequence[TopicPartition], warn: Warn) -> dict[str, KafkaError | None]:

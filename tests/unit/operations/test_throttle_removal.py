@@ -11,10 +11,12 @@ import pytest
 
 from ottla.balancing.cluster import Placement
 from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, Reassignment
+from ottla.client._admin.configs import ConfigSynonym
 from ottla.model import TopicPartition
 from ottla.operations.membership.drain_throttle import DrainThrottle
 from ottla.operations.partitions import ClusterSnapshot
 from ottla.operations.reassignment import remove_throttle
+from ottla.replication.throttle import is_throttled
 
 FOLLOWERS = "follower.replication.throttled.replicas"
 RATE = "follower.replication.throttled.rate"
@@ -48,7 +50,7 @@ class OneMove:
         return dict.fromkeys(changes)
 
 
-@pytest.mark.parametrize(("before", "after"), [("0:2,1:4", "0:2,1:4"), ("*", "*"), ("0:4,1:2", None)])
+@pytest.mark.parametrize(("before", "after"), [("0:2,1:4", "0:2,1:4"), ("*", "*"), ("1:04", "1:04"), ("0:4,1:2", None)])
 async def test_another_move_of_the_same_topic_does_not_keep_a_throttle(before: str, after: str | None) -> None:
     cluster = OneMove(before)
     await remove_throttle(cast("Admin", cluster), pytest.fail)
@@ -60,6 +62,7 @@ class Configured:
 
     def __init__(self, settings: Mapping[tuple[str, str], str]) -> None:
         self.settings = dict(settings)
+        self.moves: dict[TopicPartition, Reassignment] = {}
 
     async def list_topics(self, *, internal: bool) -> list[SimpleNamespace]:
         return [SimpleNamespace(name="orders")]
@@ -68,7 +71,7 @@ class Configured:
         return SimpleNamespace(brokers=[SimpleNamespace(node_id=node_id) for node_id in (1, 2, 3)])
 
     async def list_reassignments(self) -> dict[TopicPartition, Reassignment]:
-        return {}
+        return self.moves
 
     async def describe_configs(
         self, resources: Iterable[ConfigResource], *, names: Sequence[str]
@@ -76,7 +79,11 @@ class Configured:
         def value(resource: ConfigResource, name: str) -> ConfigValue:
             source = TOPIC_SOURCE if resource.kind == "topic" else BROKER_SOURCE
             text = self.settings.get((resource.name, name))
-            return ConfigValue(name=name, value=text, source=source, read_only=False, sensitive=False)
+            shown = str(int(text)) if text and resource.kind == "broker" else text
+            synonyms = (ConfigSynonym(name=name, value=text, source=resource.kind),)
+            return ConfigValue(
+                name=name, value=shown, source=source, read_only=False, sensitive=False, synonyms=synonyms
+            )
 
         return {resource: [value(resource, name) for name in names] for resource in resources}
 
@@ -97,34 +104,61 @@ class Configured:
         return dict.fromkeys(changes)
 
 
-@pytest.mark.parametrize(
-    ("users", "is_interrupted"),
-    [
-        ({}, False),
-        ({}, True),
-        ({("3", RATE): "7"}, False),
-        ({("3", RATE): "7", ("orders", FOLLOWERS): "1:3"}, False),
-        ({("orders", FOLLOWERS): "0:1"}, False),
-        ({("orders", FOLLOWERS): "*"}, False),
-    ],
-)
-async def test_a_drain_leaves_the_throttles_as_it_found_them(
-    users: dict[tuple[str, str], str], is_interrupted: bool
-) -> None:
-    cluster = Configured(users)
-    admin = cast("Admin", cluster)
-    moved = TopicPartition("orders", 0)
+async def start_drain(cluster: Configured, partition: int, rate: int) -> list[str]:
+    """Throttle a move from broker 1 to broker 3, as a run of its own. Return the warnings."""
+    moved = TopicPartition("orders", partition)
     placed = {moved: Placement(replicas=(1, 2), isr=(1, 2))}
     snapshot = ClusterSnapshot(partitions=placed, racks=dict.fromkeys((1, 2, 3)), moves={}, offline=frozenset())
     said: list[str] = []
+    await DrainThrottle(cast("Admin", cluster), said.append).add(snapshot, {moved: (3, 2)}, rate)
+    return said
 
-    throttle = await DrainThrottle.read(admin, 1, said.append, is_resumed=False)
-    await throttle.add(snapshot, {moved: (3, 2)}, 1000)
-    followers = cluster.settings["orders", FOLLOWERS]
-    assert followers == "*" or ("0:3" in followers and "*" not in followers)
-    assert cluster.settings["3", RATE] == users.get(("3", RATE), "1000")
-    assert said == [f"broker 3 keeps its own {RATE}=7"] * (("3", RATE) in users)
-    if is_interrupted:
-        throttle = await DrainThrottle.read(admin, 1, said.append, is_resumed=True)
-    await throttle.remove()
+
+async def end_drain(cluster: Configured) -> None:
+    await DrainThrottle(cast("Admin", cluster), pytest.fail).remove()
+
+
+@pytest.mark.parametrize(
+    "users",
+    [
+        {},
+        {("3", RATE): "7"},
+        {("3", RATE): "2000"},
+        {("3", RATE): "7", ("orders", FOLLOWERS): "1:3"},
+        {("orders", FOLLOWERS): "1:3"},
+        {("orders", FOLLOWERS): "0:0,0:1,0:3"},
+        {("orders", FOLLOWERS): "*"},
+    ],
+)
+async def test_a_resumed_drain_leaves_the_throttles_as_it_found_them(users: dict[tuple[str, str], str]) -> None:
+    cluster = Configured(users)
+    users_rate = users.get(("3", RATE))
+    for rate in (1000, 2000):
+        said = await start_drain(cluster, 0, rate)
+        assert is_throttled(tuple(cluster.settings["orders", FOLLOWERS].split(",")), TopicPartition("orders", 0), 3)
+        assert int(cluster.settings["3", RATE]) == int(users_rate or rate)
+        assert said == ([f"broker 3 keeps its own {RATE}={users_rate}"] if users_rate else [])
+    await end_drain(cluster)
     assert cluster.settings == users
+
+
+async def test_a_throttle_that_the_user_sets_during_a_drain_stays() -> None:
+    cluster = Configured({})
+    await start_drain(cluster, 0, 1000)
+    cluster.settings["3", RATE] = "1000"
+    cluster.settings["orders", FOLLOWERS] += ",0:3"
+    await end_drain(cluster)
+    assert cluster.settings == {("3", RATE): "1000", ("orders", FOLLOWERS): "0:3"}
+
+
+async def test_the_throttle_of_another_drain_stays_until_that_one_ends() -> None:
+    cluster = Configured({})
+    await start_drain(cluster, 1, 1000)
+    cluster.moves = {TopicPartition("orders", 1): Reassignment(replicas=(3, 2, 1), adding=(3,), removing=(1,))}
+    others = dict(cluster.settings)
+    await start_drain(cluster, 0, 1000)
+    await end_drain(cluster)
+    assert cluster.settings == others
+    cluster.moves = {}
+    await end_drain(cluster)
+    assert cluster.settings == {}

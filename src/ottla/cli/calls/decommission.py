@@ -87,7 +87,7 @@ class Decommissioning:
         self._node_id = node_id
         self._options = options
         self._preferred = preferred
-        self._throttle: DrainThrottle | None = None
+        self._throttle = DrainThrottle(admin, say)
         self._is_throttle_removed = False
         self._is_vote_removed = False
         self._stop_awaited_since: float | None = None
@@ -144,9 +144,6 @@ class Decommissioning:
             raise OperationError(f"node {self._node_id} cannot leave: {failure.finding}", failure.fix)
         departure = assessment.departure
         step = next_step(departure)
-        if self._throttle is None:
-            is_resumed = step is not Step.RECORD
-            self._throttle = await DrainThrottle.read(self._admin, self._node_id, say, is_resumed=is_resumed)
         if step not in (Step.RECORD, Step.DRAIN) and not self._is_throttle_removed:
             await self._throttle.remove()
             self._is_throttle_removed = True
@@ -155,7 +152,7 @@ class Decommissioning:
                 await self._cordon(departure)
                 raise_first(await self._admin.alter_configs({ALL_BROKERS: {decommission_key(self._node_id): "true"}}))
             case Step.DRAIN:
-                await self._drain(departure, assessment.plan, self._throttle)
+                await self._drain(departure, assessment.plan)
             case Step.REMOVE_VOTE:
                 await self._remove_vote(departure.node)
             case Step.STOP:
@@ -173,19 +170,19 @@ class Decommissioning:
             resource = ConfigResource("broker", str(self._node_id))
             raise_first(await self._admin.alter_configs({resource: {CORDONED: "*"}}))
 
-    async def _drain(self, departure: Departure, plan: Plan, throttle: DrainThrottle) -> None:
+    async def _drain(self, departure: Departure, plan: Plan) -> None:
         snapshot = departure.snapshot
         moving = [partition for partition, move in snapshot.moves.items() if self._node_id in move.replicas]
         self._is_throttle_removed = False
         if plan:
             say(f"moving {count_text(len(plan), 'replica')} off broker {self._node_id}")
-            await throttle.add(snapshot, plan, self._options.throttle)
+            await self._throttle.add(snapshot, plan, self._options.throttle)
             raise_first(await reassignment.start(self._admin, snapshot, plan, None, say))
         elif moving:
             say(f"waiting for {count_text(len(moving), 'replica')} to move off broker {self._node_id}")
             # The moves of the continuous balancer have their own rate, and nothing would remove this one.
             if await reassignment.is_throttling(self._admin, snapshot.moves):
-                await throttle.set_rate(snapshot.racks, self._options.throttle)
+                await self._throttle.set_rate(snapshot.racks, self._options.throttle)
         else:
             return
         await reassignment_progress.follow(self._admin, {*plan, *moving})
@@ -230,6 +227,7 @@ async def recommission(admin: Admin, cluster: Membership, node_id: int) -> bool:
     is_recorded = node_id in cluster.decommissioned
     if is_recorded:
         raise_first(await admin.alter_configs({ALL_BROKERS: {decommission_key(node_id): None}}))
+        await DrainThrottle(admin, say).remove()
     node = cluster.members.get(node_id)
     is_cordoned = node is not None and node.product == "kafka" and node.setting(CORDONED) == "*"
     if is_cordoned:

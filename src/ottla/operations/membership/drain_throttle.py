@@ -1,13 +1,13 @@
 """The throttle of the moves that drain a node. It is set and removed without changing the user's own throttles.
 
-Kafka has one rate for each broker and one list of replicas for each topic, with no owner. A first run reads the user's
-settings before it changes any. A later run recognizes the drain's entries by their partition: each list names the node
-for it. It takes the rates for the drain's unless the lists also have other entries.
+Kafka has one rate for each broker and one list of replicas for each topic, with no owner. So a drain writes its rates
+and broker ids with a leading zero, as in ``050000000`` and ``7:03``. Brokers read the same numbers, and keep the text.
+Any later run can then tell these settings from the user's, and a rate that the user overwrites becomes the user's.
 """
 
 from collections import defaultdict
 from collections.abc import Collection
-from typing import Final, Self
+from typing import Final
 
 from ottla.client import Admin, ConfigChange, ConfigResource
 from ottla.operations import reassignment
@@ -23,26 +23,11 @@ Setting = tuple[ConfigResource, str]
 
 
 class DrainThrottle:
-    """Make one with ``read``, before the first change of a run."""
+    """Keeps no state: every method reads the cluster's settings."""
 
-    def __init__(self, admin: Admin, node_id: int, warn: Warn) -> None:
+    def __init__(self, admin: Admin, warn: Warn) -> None:
         self._admin = admin
-        self._node_id = node_id
         self._warn = warn
-        self._users_entries: dict[Setting, list[str]] = {}
-        self._users_rates: dict[Setting, str] = {}
-
-    @classmethod
-    async def read(cls, admin: Admin, node_id: int, warn: Warn, *, is_resumed: bool) -> Self:
-        """Read the user's throttles. ``is_resumed``: an earlier run may have left its own."""
-        throttle = cls(admin, node_id, warn)
-        lists = await throttle._lists()
-        left = {setting: throttle._of_drain(entries) if is_resumed else [] for setting, entries in lists.items()}
-        for setting, entries in lists.items():
-            throttle._users_entries[setting] = [entry for entry in entries if entry not in left[setting]]
-        if any(throttle._users_entries.values()) or not any(left.values()):
-            throttle._users_rates = await throttle._rates()
-        return throttle
 
     async def add(self, snapshot: ClusterSnapshot, plan: Plan, rate: int) -> None:
         """Throttle the moves of a plan."""
@@ -50,49 +35,61 @@ class DrainThrottle:
         brokers: set[int] = set()
         for partition, replicas in sorted(plan.items()):
             senders = snapshot.partitions[partition].replicas
-            receivers = [self._node_id, *(replica for replica in replicas if replica not in senders)]
+            receivers = [replica for replica in replicas if replica not in senders]
             brokers.update(senders, receivers)
             for name, listed in zip(THROTTLED, (senders, receivers), strict=True):
                 setting = ConfigResource("topic", partition.topic), name
-                added[setting] += [f"{partition.partition}:{broker}" for broker in listed]
+                added[setting] += [_entry(partition.partition, broker) for broker in listed]
+        lists = await self._lists()
         changes: Changes = {}
         for (topic, name), entries in added.items():
-            if ALL_REPLICAS not in self._users_entries.get((topic, name), ()):
+            if entries and ALL_REPLICAS not in lists.get((topic, name), ()):
                 changes.setdefault(topic, {})[name] = ConfigChange("append", ",".join(entries))
-        # The lists come first: after an interruption, only they show that the rates are the drain's.
         await reassignment.alter_throttles(self._admin, changes, self._warn)
         await self.set_rate(brokers & snapshot.racks.keys(), rate)
 
     async def set_rate(self, brokers: Collection[int], rate: int) -> None:
         """Set the rates that these brokers do not have from the user."""
+        rates = await self._rates()
         changes: Changes = {}
         for broker in (ConfigResource("broker", str(broker_id)) for broker_id in sorted(brokers)):
             for name in RATES:
-                if (broker, name) in self._users_rates:
-                    self._warn(f"broker {broker.name} keeps its own {name}={self._users_rates[broker, name]}")
+                present = rates.get((broker, name))
+                if present is None or _is_of_drain(present):
+                    changes.setdefault(broker, {})[name] = f"0{rate}"
                 else:
-                    changes.setdefault(broker, {})[name] = str(rate)
+                    self._warn(f"broker {broker.name} keeps its own {name}={present}")
         await reassignment.alter_throttles(self._admin, changes, self._warn)
 
     async def remove(self) -> None:
-        """Remove what the drain has set. The rates stay while another throttled reassignment runs."""
+        """Remove what drains have set, except for the moves that are still running, such as another node's."""
+        lists = await self._lists()
+        running = await self._running(lists)
         changes: Changes = {}
-        for (topic, name), entries in (await self._lists()).items():
-            users = self._users_entries.get((topic, name), ())
-            own = [entry for entry in self._of_drain(entries) if entry not in users]
-            if own:
-                is_all = len(own) == len(entries)
-                changes.setdefault(topic, {})[name] = None if is_all else ConfigChange("subtract", ",".join(own))
-        if not await reassignment.is_throttling(self._admin, await moves_in_progress(self._admin)):
-            for broker, name in (await self._rates()).keys() - self._users_rates.keys():
-                changes.setdefault(broker, {})[name] = None
+        for (topic, name), entries in lists.items():
+            pairs = (entry.partition(":") for entry in entries)
+            ended = [
+                f"{partition}:{broker}"
+                for partition, _, broker in pairs
+                if _is_of_drain(broker) and (topic.name, int(partition)) not in running
+            ]
+            if ended:
+                is_all = len(ended) == len(entries)
+                changes.setdefault(topic, {})[name] = None if is_all else ConfigChange("subtract", ",".join(ended))
+        if not running:
+            for (resource, name), rate in (await self._rates()).items():
+                if _is_of_drain(rate):
+                    changes.setdefault(resource, {})[name] = None
         await reassignment.alter_throttles(self._admin, changes, self._warn)
 
-    def _of_drain(self, entries: list[str]) -> list[str]:
-        """Return the entries of the partitions for which a list names the node."""
-        pairs = [entry.partition(":") for entry in entries]
-        drained = {partition for partition, _, broker in pairs if broker == str(self._node_id)}
-        return [entry for entry in entries if entry.partition(":")[0] in drained]
+    async def _running(self, lists: dict[Setting, list[str]]) -> set[tuple[str, int]]:
+        """Return the partitions that are adding a replica for which a drain has an entry."""
+        listed = {(topic.name, entry) for (topic, _), entries in lists.items() for entry in entries}
+        return {
+            (topic, partition)
+            for (topic, partition), move in (await moves_in_progress(self._admin)).items()
+            if any((topic, _entry(partition, broker)) in listed for broker in move.adding)
+        }
 
     async def _lists(self) -> dict[Setting, list[str]]:
         found = await reassignment.throttled_replicas(self._admin)
@@ -101,3 +98,11 @@ class DrainThrottle:
     async def _rates(self) -> dict[Setting, str]:
         found = await reassignment.throttle_rates(self._admin)
         return {(broker, name): rate for broker, rates in found.items() for name, rate in rates.items()}
+
+
+def _entry(partition: int, broker: int) -> str:
+    return f"{partition}:0{broker}"
+
+
+def _is_of_drain(number: str) -> bool:
+    return number.startswith("0") and number != "0"
