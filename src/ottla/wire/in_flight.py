@@ -6,7 +6,8 @@ as the group's coordinator. Each partition that it leads then has the number in 
 Other brokers ignore the tag, so their answers have no numbers.
 
 While the dead letters of a partition cannot be written, a second tag has the reason, in UTF-8. While its members
-have a backlog, a third one has a ``DeliveryWait``, as big-endian int64 and booleans.
+have a backlog, a third one has a ``DeliveryWait``, as big-endian int64 and booleans. Once they have completed a
+record, a fourth one has the milliseconds since the last, as a big-endian int64.
 """
 
 import struct
@@ -15,7 +16,8 @@ from typing import Final, NamedTuple
 IN_FLIGHT_TAG: Final = 10_932
 DEAD_LETTER_ERROR_TAG: Final = 11_191
 WAIT_TAG: Final = 10_941
-_WAIT: Final = struct.Struct(">q??qq")
+COMPLETION_AGE_TAG: Final = 10_942
+_WAIT: Final = struct.Struct(">q??qqq")
 
 Tags = tuple[tuple[int, bytes], ...]
 
@@ -29,10 +31,12 @@ class DeliveryWait(NamedTuple):
     is_blocked: bool
     """True if the limit of locks, or of pending dead letters, holds back all other records."""
     is_working: bool = False
-    """True if long jobs explain the wait: no other record waits, or the group's lock duration allows for them."""
+    """True if long jobs may explain the wait: no other record waits, or the group's lock duration allows for them."""
     held_offset: int = -1
     """The record with the oldest lock, unless the group's lock duration allows for it."""
     held_ms: int = 0
+    second_held_ms: int = 0
+    """The age of the next oldest lock, if there is one."""
 
     @property
     def is_within_lock_duration(self) -> bool:
@@ -69,3 +73,12 @@ def encode_wait(wait: DeliveryWait | None) -> Tags:
 def decode_wait(tags: Tags) -> DeliveryWait | None:
     content = dict(tags).get(WAIT_TAG, b"")
     return DeliveryWait._make(_WAIT.unpack_from(content)) if len(content) >= _WAIT.size else None
+
+
+def encode_completion_age(age_ms: int | None) -> Tags:
+    return () if age_ms is None else ((COMPLETION_AGE_TAG, age_ms.to_bytes(8, signed=True)),)
+
+
+def decode_completion_age(tags: Tags) -> int | None:
+    content = dict(tags).get(COMPLETION_AGE_TAG)
+    return None if content is None else int.from_bytes(content, signed=True)

@@ -1,11 +1,14 @@
 """Which losses an acknowledgement covers, and how the views of a queue's losses combine."""
 
+from typing import Any
+
 import msgspec
 import pytest
 
 from ottla.client import TopicMetadata
 from ottla.client._internal import ClusterSnapshot, GroupSnapshot
 from ottla.model import TopicPartition, Uuid
+from ottla.model.delays import Retry
 from ottla.monitoring.acknowledgements import acknowledgement_of, total_drops, unacknowledged, with_time
 from ottla.monitoring.jobs import Drops, JobStatus
 from ottla.monitoring.observers import share_groups
@@ -90,7 +93,39 @@ def test_an_acknowledged_gap_of_a_queue_stays_so_when_the_broker_counts_it() -> 
 def test_a_queue_is_stalled_only_for_as_long_as_all_its_partitions_unless_one_is_blocked() -> None:
     def stalled_seconds(*, is_blocked: bool) -> float | None:
         waits = {FIRST: DeliveryWait(90_000, is_blocked), SECOND: DeliveryWait(1_000, is_blocked=False)}
-        stall = share_groups.stall_of(GroupSnapshot(members=1, offsets={FIRST: 4}, waits=waits))
+        group = GroupSnapshot(members=1, offsets={FIRST: 4}, waits=waits, completion_ages_ms={SECOND: 1_000})
+        stall = share_groups.stall_of(group, {}, now_ms=0)
         return stall and stall.seconds
 
     assert (stalled_seconds(is_blocked=False), stalled_seconds(is_blocked=True)) == (1, 90)
+
+
+def renewed(held_ms: int, second_held_ms: int = 0) -> DeliveryWait:
+    return DeliveryWait(
+        held_ms, is_blocked=False, is_working=True, held_offset=0, held_ms=held_ms, second_held_ms=second_held_ms
+    )
+
+
+def stalled_for(waits: dict[TopicPartition, DeliveryWait], tries: int = 0, **facts: Any) -> float | None:
+    """With ``tries``, the oldest lock of the first partition is on a stored retry that was submitted 400 s ago."""
+    retries = {FIRST: Retry(topic="jobs", partition=0, offset=0, timestamp=0, tries=tries)} if tries else {}
+    stall = share_groups.stall_of(GroupSnapshot(members=1, offsets={}, waits=waits, **facts), retries, now_ms=400_000)
+    return stall and stall.seconds
+
+
+def test_a_stall_of_locked_jobs_counts_from_the_second_oldest() -> None:
+    assert stalled_for({FIRST: renewed(300_000)}) is None
+    assert stalled_for({FIRST: renewed(300_000, 2_000)}) == 2
+    assert stalled_for({FIRST: renewed(300_000), SECOND: DeliveryWait(2_000, is_blocked=False)}) == 2
+    assert stalled_for({FIRST: renewed(300_000), SECOND: renewed(90_000)}) == 90
+    assert stalled_for({FIRST: renewed(300_000, 90_000)}, completion_ages_ms={SECOND: 3_000}) == 3
+
+
+def test_a_handover_does_not_restart_a_stall() -> None:
+    fresh = DeliveryWait(2_000, is_blocked=False, held_offset=1, held_ms=2_000)
+    assert stalled_for({FIRST: fresh, SECOND: renewed(290_000, 280_000)}) == 280
+    assert stalled_for({FIRST: fresh, SECOND: renewed(290_000)}, tries=50, backlog={FIRST: 1}) == 290
+    assert stalled_for({FIRST: fresh}, tries=50, backlog={FIRST: 30}) == 400
+    assert stalled_for({FIRST: fresh}, tries=50, backlog={FIRST: 30}, completion_ages_ms={SECOND: 310_000}) == 310
+    assert stalled_for({FIRST: fresh}, tries=50, backlog={FIRST: 1}) is None
+    assert stalled_for({FIRST: fresh}, tries=1, backlog={FIRST: 30}) == 2

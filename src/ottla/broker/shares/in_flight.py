@@ -3,7 +3,7 @@
 from ottla.broker.shares.service import Shares
 from ottla.shares.state import SharePartitionKey
 from ottla.wire.errors import KafkaError
-from ottla.wire.in_flight import encode_in_flight, encode_wait
+from ottla.wire.in_flight import encode_completion_age, encode_in_flight, encode_wait
 from ottla.wire.messages.describe_share_group_offsets_request import DescribeShareGroupOffsetsRequestGroup
 from ottla.wire.messages.describe_share_group_offsets_response import (
     DescribeShareGroupOffsetsResponseGroup,
@@ -40,5 +40,6 @@ def _partition(shares: Shares, group_id: str, topic: str, number: int) -> Descri
     else:
         delivery = shares.delivery
         tags = encode_in_flight(delivery.acquired_count(key), delivery.dead_letter_error(key))
-        result.unknown_tagged_fields = tuple(sorted(tags + encode_wait(delivery.wait(key))))
+        tags += encode_wait(delivery.wait(key)) + encode_completion_age(delivery.completion_age_ms(key))
+        result.unknown_tagged_fields = tuple(sorted(tags))
     return result

@@ -310,12 +310,12 @@ async def _describe_all(admin: "Admin", names: Sequence[str]) -> list[GroupDescr
 async def _print_troubles(admin: "Admin", group: GroupDescription) -> None:
     from ottla.client._internal import read_held_retries, share_group_snapshot
     from ottla.model import TopicPartition
-    from ottla.monitoring.observers.share_groups import describe_troubles, held_jobs
+    from ottla.monitoring.observers.share_groups import describe_troubles
 
     snapshot = await share_group_snapshot(admin, group.group, len(group.members))
     log_starts = {TopicPartition(row.topic, row.partition): row.start or 0 for row in group.partitions}
-    held = held_jobs(snapshot, await read_held_retries(admin, snapshot), round(time.time() * 1000))
-    for trouble in describe_troubles(group.group, snapshot, log_starts, held):
+    retries = await read_held_retries(admin, snapshot)
+    for trouble in describe_troubles(group.group, snapshot, log_starts, retries, round(time.time() * 1000)):
         put(f"warning: {trouble}\n")
 
 

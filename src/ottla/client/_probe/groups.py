@@ -45,6 +45,8 @@ class GroupSnapshot(Struct, frozen=True, kw_only=True, gc=False):
     in_flight: dict[TopicPartition, int] = {}
     """The acquired records of a share group, in the partitions whose leader reports them."""
     waits: dict[TopicPartition, DeliveryWait] = {}
+    completion_ages_ms: dict[TopicPartition, int] = {}
+    """The time since a share group has last completed a record, in the partitions whose leader has seen one."""
     dead_letter_errors: dict[TopicPartition, str] = {}
     losses: dict[TopicPartition, ShareLosses] = {}
     """What a share group has not handled, in the partitions that have a loss. Apache Kafka does not count that."""

@@ -13,7 +13,7 @@ from ottla.model import TopicPartition
 from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import KafkaError
-from ottla.wire.in_flight import Tags, decode_dead_letter_error, decode_in_flight, decode_wait
+from ottla.wire.in_flight import Tags, decode_completion_age, decode_dead_letter_error, decode_in_flight, decode_wait
 from ottla.wire.messages.describe_share_group_offsets_request import (
     DescribeShareGroupOffsetsRequest,
     DescribeShareGroupOffsetsRequestGroup,
@@ -90,6 +90,8 @@ def _add_reports(group: GroupSnapshot, reported: Mapping[TopicPartition, Tags]) 
             group.in_flight[partition] = count
         if (wait := decode_wait(tags)) is not None:
             group.waits[partition] = wait
+        if (age_ms := decode_completion_age(tags)) is not None:
+            group.completion_ages_ms[partition] = age_ms
         if (error := decode_dead_letter_error(tags)) is not None:
             group.dead_letter_errors[partition] = error
 

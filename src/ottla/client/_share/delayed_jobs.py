@@ -42,7 +42,7 @@ from ottla.wire.errors import ErrorCode, KafkaError
 GIVEN_UP_KEPT_MS: Final = 7 * 86_400_000
 """Kafka's default retention. The finished retries behind one that was given up are kept with it, hence a limit."""
 _EMPTY: Final = ((RETRY_HEADER, None),)
-"""The headers of a record that is no job. Accepting it makes Apache Kafka store the group's start offset."""
+"""The headers of a record that is no job. Acknowledging it makes Apache Kafka store the group's start offset."""
 
 
 class DelayedJobs:

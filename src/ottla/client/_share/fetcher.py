@@ -25,7 +25,7 @@ from ottla.runtime.futures import wait_for
 from ottla.wire.errors import ErrorCode, KafkaError
 
 Unwrap = Callable[[ShareRecord], ShareRecord | None]
-"""Returns the record that the program gets instead; None for one that is accepted unseen."""
+"""Returns the record that the program gets instead; None for one that is no job. That is a gap, and so no progress."""
 IDLE_SECONDS: Final = 0.25
 """After so long without a record, no leader is expected to have a backlog."""
 
@@ -219,7 +219,7 @@ class ShareFetcher:
             unwrap = self._unwrappers.get(fetched.topic)
             record = fetched if unwrap is None else unwrap(fetched)
             if record is None:
-                self.acknowledge(lock, AckType.ACCEPT)
+                self.acknowledge(lock, AckType.GAP)
             else:
                 self.buffer.append((lock, record))
 

@@ -5,7 +5,7 @@ records that were deleted while the group was behind.
 """
 
 import asyncio
-from collections.abc import Mapping, Sequence
+from collections.abc import Mapping
 from typing import Final
 
 from ottla.client._internal import ClusterSnapshot, GroupSnapshot, read_held_retries
@@ -24,6 +24,9 @@ DESCRIBED_JOBS_MAX: Final = 10
 UNCOUNTED_TRIES_MIN: Final = 5
 """A stored retry with this many failures that were no attempts keeps failing. Its age counts from its submission."""
 
+Retries = Mapping[TopicPartition, Retry]
+"""The header of the record with the oldest lock in each retry topic."""
+
 
 async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     """Return all share groups. One without members is paused."""
@@ -31,14 +34,14 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     groups = {name: group for name, group in snapshot.groups.items() if group.type == "share"}
     inactive = [name for name, group in groups.items() if group.members == 0]
     gaps = await known_gaps(cluster, KIND, groups, to_store=inactive)
-    retries = await asyncio.gather(*(read_held_retries(cluster.admin, group) for group in groups.values()))
-    held = {name: held_jobs(groups[name], own, cluster.now_ms) for name, own in zip(groups, retries, strict=True)}
+    headers = await asyncio.gather(*(read_held_retries(cluster.admin, group) for group in groups.values()))
+    retries = dict(zip(groups, headers, strict=True))
     return [
         JobStatus(
             name=name,
             state="paused" if group.members == 0 else "running",
-            stall=stall_of(group, held[name]) if group.members else None,
-            slowest=next(iter(held[name]), None),
+            stall=stall_of(group, retries[name], cluster.now_ms) if group.members else None,
+            slowest=next(iter(held_jobs(group, retries[name], cluster.now_ms)), None),
             warnings=tuple(sorted(set(group.dead_letter_errors.values()))),
             drops=drops_of(snapshot, name, gaps[name], cluster.now_ms),
         )
@@ -47,11 +50,12 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
 
 
 def describe_troubles(
-    name: str, group: GroupSnapshot, log_starts: Mapping[TopicPartition, int], held: Sequence[Stall]
+    name: str, group: GroupSnapshot, log_starts: Mapping[TopicPartition, int], retries: Retries, now_ms: int
 ) -> list[str]:
     """Return what `group describe` says about a group's stall and its losses, even the acknowledged ones."""
     troubles = sorted(set(group.dead_letter_errors.values()))
-    stall = stall_of(group)
+    stall = stall_of(group, retries, now_ms)
+    held = held_jobs(group, retries, now_ms)
     if stall is not None and stall.has_lasted(DESCRIBED_SECONDS):
         troubles.append(f"no progress for {stall.seconds:,.0f} s: {stall.reason}")
     troubles += [job.reason for job in held[:DESCRIBED_JOBS_MAX] if job.has_lasted(DESCRIBED_SECONDS)]
@@ -62,7 +66,7 @@ def describe_troubles(
     return troubles
 
 
-def stall_of(group: GroupSnapshot, held: Sequence[Stall] = ()) -> Stall | None:
+def stall_of(group: GroupSnapshot, retries: Retries, now_ms: int) -> Stall | None:
     """Return the stall of the longest blocked partition, or else that of the whole group and its slowest job."""
     waits = group.waits
     if blocked := [partition for partition, wait in waits.items() if wait.is_blocked]:
@@ -71,20 +75,21 @@ def stall_of(group: GroupSnapshot, held: Sequence[Stall] = ()) -> Stall | None:
             f"{partition} has share.partition.max.record.locks records locked, and its members complete none"
         )
         return Stall(cause, waits[partition].waited_ms / 1000)
-    if all(wait.is_working for wait in waits.values()):
-        return None
     # While a member is busy with a job of one partition, the records of its others wait without a lock.
     if any(wait.is_within_lock_duration for wait in waits.values()):
         return None
+    waited_ms = _unexplained_wait_ms(group, retries, now_ms)
+    if waited_ms is None:
+        return None
     cause = next(iter(group.dead_letter_errors.values()), "its members complete no record, although records wait")
-    if held:
+    if held := held_jobs(group, retries, now_ms):
         cause += f"; they hold {count_text(sum(group.in_flight.values()), 'record')}, and {held[0].reason}"
     # Members take turns between their partitions, so one of them may wait for long while the group works.
-    return Stall(cause, min(wait.waited_ms for wait in waits.values()) / 1000)
+    return Stall(cause, min([waited_ms, *group.completion_ages_ms.values()]) / 1000)
 
 
-def held_jobs(group: GroupSnapshot, retries: Mapping[TopicPartition, Retry], now_ms: int) -> list[Stall]:
-    """Return the job with the oldest lock of each partition, the slowest first. ``retries`` are their headers."""
+def held_jobs(group: GroupSnapshot, retries: Retries, now_ms: int) -> list[Stall]:
+    """Return the job with the oldest lock of each partition, the slowest first."""
     held = []
     for partition, wait in sorted(group.waits.items()):
         if not wait.held_ms:
@@ -94,7 +99,7 @@ def held_jobs(group: GroupSnapshot, retries: Mapping[TopicPartition, Retry], now
         state = f"has been locked for {held_ms // 1000:,} s, as a job that is long, hangs or keeps failing"
         if (retry := retries.get(partition)) is not None:
             job = f"offset {retry.offset} of {TopicPartition(retry.topic, retry.partition)}"
-            if retry.tries - retry.attempts - retry.crashes >= UNCOUNTED_TRIES_MIN:
+            if _keeps_failing(retry):
                 # Each handover gives such a job a new lock, whose age would hide it again.
                 held_ms = max(held_ms, now_ms - retry.timestamp)
                 state = f"keeps failing, and is still retried after {retry.tries:,} tries"
@@ -142,6 +147,30 @@ def drops_of(snapshot: ClusterSnapshot, name: str, gaps: Gaps, now_ms: int) -> D
     age_seconds = None if last_ms is None or deleted else max(0, now_ms - last_ms) / 1000
     last = given_up_text(group.losses) or _deleted_text(group.losses)
     return Drops(by_reason=by_reason, age_seconds=age_seconds, last=last, last_ms=last_ms, end_offset=end_offset)
+
+
+def _unexplained_wait_ms(group: GroupSnapshot, retries: Retries, now_ms: int) -> int | None:
+    """Return the longest wait that one long job does not explain, or None if the group has no other job."""
+    waits_ms = []
+    lock_ages_ms = []
+    for partition, wait in group.waits.items():
+        retry = retries.get(partition)
+        if retry is not None and _keeps_failing(retry):
+            # A handover has restarted the broker's clocks. Any other job in a retry topic has been tried too.
+            age_ms = max(wait.held_ms, now_ms - retry.timestamp)
+            has_others = (group.backlog.get(partition) or 0) > 1
+            lock_ages_ms += [age_ms, age_ms] if has_others else [age_ms]
+        elif wait.is_working:
+            lock_ages_ms += [wait.held_ms, wait.second_held_ms]
+        else:
+            waits_ms.append(wait.waited_ms)
+    # During an outage the workers may hold the whole backlog, so every lock but the oldest counts as a wait.
+    waits_ms += sorted(filter(None, lock_ages_ms))[:-1]
+    return max(waits_ms, default=None)
+
+
+def _keeps_failing(retry: Retry) -> bool:
+    return retry.tries - retry.attempts - retry.crashes >= UNCOUNTED_TRIES_MIN
 
 
 def _deleted_text(losses: Mapping[TopicPartition, ShareLosses]) -> str | None:

@@ -39,6 +39,8 @@ class HeldRecord(NamedTuple):
     offset: int
     acquired_ms: int
     is_renewed: bool
+    second_acquired_ms: int | None
+    """Of the record with the next oldest lock, if there is one."""
 
 
 class _Digest(NamedTuple):
@@ -89,8 +91,13 @@ class ShareLedger:
 
     def longest_held(self) -> HeldRecord | None:
         """Return the record whose lock is the oldest. A renewal does not make it younger."""
-        part = min(self._window.having(ACQUIRED), key=lambda part: part.acquired_ms, default=None)
-        return None if part is None else HeldRecord(part.first, part.acquired_ms, part.is_renewed)
+        parts = sorted(self._window.having(ACQUIRED), key=lambda part: part.acquired_ms)
+        if not parts:
+            return None
+        oldest = parts[0]
+        second = oldest if oldest.end - oldest.first > 1 else next(iter(parts[1:]), None)
+        second_acquired_ms = None if second is None else second.acquired_ms
+        return HeldRecord(oldest.first, oldest.acquired_ms, oldest.is_renewed, second_acquired_ms)
 
     def take_dropped(self) -> list[Undeliverable]:
         """Return the records that were given up without a dead letter since the last call."""

@@ -16,6 +16,8 @@ class ProgressClock:
     def __init__(self) -> None:
         self.members: set[str] = set()
         """Those that fetch from the partition."""
+        self.completed_ms: int | None = None
+        """When a record was last completed."""
         self._since_ms: int | None = None
 
     def record_fetch(self, member_id: str) -> None:
@@ -26,9 +28,10 @@ class ProgressClock:
         if not self.members:
             self._since_ms = None
 
-    def record_acknowledgement(self, kinds: Collection[AcknowledgeType]) -> None:
+    def record_acknowledgement(self, kinds: Collection[AcknowledgeType], now_ms: int) -> None:
         """A renewal is no progress: a handler that hangs renews its lock, and so does a worker during an outage."""
         if not _COMPLETING.isdisjoint(kinds):
+            self.completed_ms = now_ms
             self._since_ms = None
 
     def observe(self, now_ms: int, *, has_backlog: bool) -> int | None:

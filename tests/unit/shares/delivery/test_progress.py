@@ -25,8 +25,9 @@ def waiting_clock() -> ProgressClock:
 )
 def test_only_a_completed_record_is_progress(kind: AcknowledgeType, waited_ms: int) -> None:
     clock = waiting_clock()
-    clock.record_acknowledgement({kind})
+    clock.record_acknowledgement({kind}, 5000)
     assert clock.observe(5000, has_backlog=True) == waited_ms
+    assert clock.completed_ms == (None if waited_ms else 5000)
 
 
 def test_the_time_without_members_does_not_count() -> None:

@@ -52,6 +52,11 @@ class ShareDelivery:
         led = self.partitions.get(key)
         return None if led is None else led.observe_wait()
 
+    def completion_age_ms(self, key: SharePartitionKey) -> int | None:
+        """Return the time since a member has last completed a record, or None if this leader has seen none."""
+        led = self.partitions.get(key)
+        return None if led is None else led.completion_age_ms()
+
     def add_metrics(self, exposition: Exposition) -> None:
         exposition.gauge("ottla_share_sessions", "Open share sessions.").add(len(self.sessions))
         add_counters(exposition, self._parts.counters)

@@ -103,7 +103,13 @@ class SharePartition:
             return DeliveryWait(waited_ms, is_blocked=False, is_working=True)
         has_waiting = ledger.backlog(self._end_offset) > ledger.count(DeliveryState.ACQUIRED)
         is_working = held.is_renewed and not has_waiting
-        return DeliveryWait(waited_ms, is_blocked and has_waiting, is_working, held.offset, held_ms)
+        second_held_ms = 0 if held.second_acquired_ms is None else now_ms - held.second_acquired_ms
+        return DeliveryWait(waited_ms, is_blocked and has_waiting, is_working, held.offset, held_ms, second_held_ms)
+
+    def completion_age_ms(self) -> int | None:
+        """Return the time since a member has last completed a record, or None if none has in this leader epoch."""
+        completed_ms = self._progress.completed_ms
+        return None if completed_ms is None else self._parts.lock_time_ms() - completed_ms
 
     def set_config(self, config: ShareGroupConfig) -> None:
         self._config = config
@@ -176,7 +182,7 @@ class SharePartition:
         for first, end, kind in acknowledgements:
             self._parts.counters.acknowledged[kind] += end - first
             kinds.add(kind)
-        self._progress.record_acknowledgement(kinds)
+        self._progress.record_acknowledgement(kinds, self._parts.lock_time_ms())
         self._observe_progress(ledger)
         self._changed()
         if kinds == {AcknowledgeType.RENEW}:
