@@ -274,3 +274,10 @@ def test_comments_are_taken_where_java_takes_them(schema: Ottla) -> None:
     assert schema.json("schema", "get", subject)["type"] == "AVRO"
     refused = schema("produce", topic_of(schema), "--schema", "/dev/stdin", stdin=b'{"type": "object" /* x */}', code=1)
     assert b'line 1 column 19 (char 18); a schema may have "$comment", but JSON has no comments' in refused.stderr
+
+
+def test_dead_letters_are_decoded_with_the_registry_of_the_environment(schema: Ottla) -> None:
+    topic = topic_of(schema)
+    schema("schema", "register", f"{topic}-value", "-", stdin=b'"string"')
+    schema("produce", topic, "--schema", "latest", stdin=b'"teapot"\n')
+    assert b"teapot" in schema("dead-letters", "list", "--topic", topic).stdout

@@ -158,8 +158,8 @@ DELAYS: Final = JobKind(
         "how to discard them."
     ),
     after_stall=(
-        "start a worker that calls ShareConsumer.run, or read its log. For other consumers, keep "
-        "`ottla topic deliver {name}` running."
+        "start a worker of the group with ShareConsumer.run or `ottla work`, or read its log. Only such a worker gets "
+        "retries. For the delayed jobs of other consumers, keep `ottla topic deliver TOPIC` running."
     ),
 )
 CONSUMER_GROUPS: Final = JobKind(

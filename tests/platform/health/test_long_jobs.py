@@ -4,6 +4,7 @@ import json
 import re
 import threading
 import time
+from collections import Counter
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager
@@ -14,9 +15,11 @@ from typing import Any
 import pytest
 
 from harness.command import Ottla
-from ottla.client import ShareRecord
+from ottla.client import RejectRecord, ShareRecord
 from ottla.client._share import schedule
+from ottla.client._share.jobs import Job
 from ottla.client.sync import Producer, ShareConsumer
+from ottla.model.delays import retry_topic
 from ottla.testing import KafkaBroker
 
 from .scenarios import send, until
@@ -137,3 +140,74 @@ def test_a_job_that_keeps_failing_is_named_after_its_handover(tmp_path: Path, mo
             described = ottla("group", "describe", "workers").stdout.decode()
             [command] = re.findall(r"warning: offset 0 of jobs-0 keeps failing.*`ottla (consume .*?)`", described)
             assert json.loads(ottla(*command.split()).stdout)["value"] == "poison"
+
+
+def test_an_outage_is_a_stall_while_the_workers_hold_all_jobs_and_after_their_handover(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    restored = threading.Event()
+    handed_over = set()
+    tries: Counter[int] = Counter()
+
+    def handle(job: ShareRecord) -> None:
+        tries[job.offset] += 1
+        if job.retry is not None:
+            handed_over.add(job.offset)
+        if not restored.is_set():
+            raise ConnectionError("the database is down")
+
+    def is_stalled(seconds: float) -> bool:
+        return "share group workers is stalled" in health(ottla, f"{int(seconds)}s")
+
+    def is_better_stored(_schedule: schedule.Schedule, job: Job, _now: float) -> bool:
+        return job.record.retry is None
+
+    with KafkaBroker(config={"group.share.min.record.lock.duration.ms": "1000"}) as broker:
+        ottla = Ottla(broker.bootstrap_servers, tmp_path)
+        send(broker.bootstrap_servers, "jobs", 4)
+        # The locks are renewed within the test.
+        ottla("config", "set", "group", "workers", "share.record.lock.duration.ms=6000")
+        with working(ottla.bootstrap, handle, retry_backoff_max_ms=100):
+            until(lambda: len(tries) == 4 and min(tries.values()) > 5, "the probes")
+            began = time.monotonic()
+            until(lambda: is_stalled(8), "the stall")
+            monkeypatch.setattr(schedule.Schedule, "_is_better_stored", is_better_stored)
+            before_handover = time.monotonic()
+            until(lambda: len(handed_over) == 4, "the handover")
+            until(lambda: "keeps failing" in health(ottla, "1s"), "the header of a retry")
+            assert before_handover - began > 2
+            assert is_stalled(time.monotonic() - began)
+            restored.set()
+            until(lambda: "share group workers" not in health(ottla, "1s"), "the recovery")
+
+
+@pytest.mark.parametrize("is_moved", [False, True])
+def test_a_retry_that_no_member_reads_is_reported_until_a_worker_takes_it(tmp_path: Path, is_moved: bool) -> None:
+    seen: list[bytes] = []
+    retries = retry_topic("workers", "jobs")
+    finding = "no member of the share group workers reads them"
+
+    def reject(job: ShareRecord) -> None:
+        raise RejectRecord("refused")
+
+    with KafkaBroker() as broker:
+        ottla = Ottla(broker.bootstrap_servers, tmp_path)
+        ottla("topic", "create", "jobs")
+        ottla("produce", "jobs", stdin=b"job\n")
+        with working(ottla.bootstrap, reject, dead_letter_topic="dlq.jobs"):
+            until(lambda: b"refused" in ottla.run("dead-letters", "list", "workers").stdout, "the dead letter")
+            if is_moved:
+                assert not ottla("dead-letters", "redrive", "workers", "--to", "retry").stderr
+                until(lambda: b"refused" in ottla.run("dead-letters", "list", "workers").stdout, "the next one")
+        with ShareConsumer(ottla.bootstrap, group="workers", topics=["jobs"]) as other:
+            other.get_many(seconds=0.5)
+            if is_moved:
+                with Producer(ottla.bootstrap) as producer:
+                    producer.send(retries, b"job")
+            else:
+                redriven = ottla("dead-letters", "redrive", "workers", "--to", "retry")
+                assert f"has members, but none reads {retries}" in redriven.stderr.decode()
+            until(lambda: finding in health(ottla, "1s"), "the finding")
+            with working(ottla.bootstrap, lambda job: seen.append(job.value)):
+                until(lambda: seen == [b"job"], "the job")
+                assert finding not in health(ottla, "1s")

@@ -18,13 +18,16 @@ from ottla.cli.options import (
     yes_option,
 )
 from ottla.cli.output.printing import Column, count_text, moment, print_pairs, printable, put, say, show_all
+from ottla.cli.records.schema_values import known_registry, registry_option
 
 if TYPE_CHECKING:
-    from ottla.client import Admin, RedriveResult
+    from ottla.client import Admin, GroupDescription, RedriveResult
     from ottla.formats.display.dead_letters import DeadLetterRow
     from ottla.formats.display.registered import RegisteredValues
 
 CELL_CHARACTERS_MAX: Final = 60
+READER_SECONDS: Final = 8.0
+"""A worker needs a few seconds to find a new retry topic."""
 LETTERS: Final = (
     Column("ID", lambda row: row.id),
     Column("TIME", lambda row: moment(row.timestamp)),
@@ -83,7 +86,7 @@ def command() -> None:
 @topic_option
 @click.option("-n", "--limit", type=click.IntRange(1), default=100, show_default=True, help="Only the oldest N.")
 @click.option("--full", is_flag=True, help="Print each one in full, with its headers and its traceback.")
-@click.option("--registry", metavar="URL", help="The schema registry with which to decode keys and values.")
+@registry_option
 @connection_options
 @output_option(_list_shape)
 def list_letters(
@@ -163,7 +166,14 @@ def redrive(
         return _report("would redrive", result)
     if result.count:
         confirm_on_terminal(f"Redrive {_summary(result)}?", yes=yes)
-    return _report("redrove", run(before=result.ends, dry_run=False))
+    result = run(before=result.ends, dry_run=False)
+    code = _report("redrove", result)
+    for name in run_client(_unread_retry_topics(connection, group, result)):
+        say(
+            f"warning: the group {group} has members, but none reads {name}. The jobs wait there until it has a worker "
+            "that uses ShareConsumer.run or `ottla work`."
+        )
+    return code
 
 
 @command.command()
@@ -214,6 +224,36 @@ def _with_admin(connection: Connection, act: "Callable[[Admin], Awaitable[Redriv
     return run_client(run())
 
 
+async def _unread_retry_topics(connection: Connection, group: str, result: "RedriveResult") -> list[str]:
+    """Return the retry topics of a redrive that no member reads, if the group has members and the user may see that."""
+    import asyncio
+
+    from ottla.client import KafkaError
+    from ottla.model.delays import delay_topic, is_retry_topic
+
+    unread = sorted(filter(is_retry_topic, result.sent))
+    if not unread:
+        return []
+
+    def is_empty(described: "GroupDescription | KafkaError") -> bool:
+        if isinstance(described, KafkaError):
+            return described.code.name == "GROUP_ID_NOT_FOUND"
+        return not described.members
+
+    loop = asyncio.get_running_loop()
+    deadline = loop.time() + READER_SECONDS
+    async with connection.admin() as admin:
+        while True:
+            # The readers of a retry topic are the members of its delay topic's group.
+            groups = await admin.describe_groups([group, *map(delay_topic, unread)])
+            if isinstance(groups[group], KafkaError) or is_empty(groups[group]):
+                return []
+            unread = [name for name in unread if is_empty(groups[delay_topic(name)])]
+            if not unread or loop.time() >= deadline:
+                return unread
+            await asyncio.sleep(0.25)
+
+
 def _report(verb: str, result: "RedriveResult") -> int:
     put(f"{verb} {_summary(result)}\n")
     for letter_id, reason in result.skipped.items():
@@ -233,7 +273,6 @@ def _summary(result: "RedriveResult") -> str:
 
 def _registered_values(named: str | None, connection: Connection) -> "RegisteredValues | None":
     from ottla.cli.records.display import registered_values
-    from ottla.cli.records.schema_values import known_registry
 
     url = known_registry(named, connection.config)
     if url is None:

@@ -11,6 +11,7 @@ from ottla.model.delays import (
     REFUSED_PARTITION,
     is_delay_topic,
     is_retry_topic,
+    retry_topic,
     target_of,
     unwrap_delay,
     waiting_offsets,
@@ -34,8 +35,11 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
         waiting[name] = waiting_offsets(name, committed, snapshot.start_offsets, snapshot.end_offsets)
     jobs = []
     for name, levels in waiting.items():
+        target = target_of(name, names)
+        if not _has_movers(snapshot, name):
+            levels.update(_unread_retries(snapshot, target))
         records = await _first_records(cluster, levels) if levels else []
-        jobs.append(_status(cluster, name, target_of(name, names), levels, records))
+        jobs.append(_status(cluster, name, target, levels, records))
     return jobs
 
 
@@ -46,8 +50,7 @@ def _status(
     levels: dict[TopicPartition, range],
     records: list[ConsumerRecord] | None,
 ) -> JobStatus:
-    groups = cluster.snapshot.groups
-    has_movers = name in groups and groups[name].members != 0
+    has_movers = _has_movers(cluster.snapshot, name)
     if refused := levels.get(TopicPartition(name, REFUSED_PARTITION)):
         errors = (unwrap_delay(record.headers)[0].error for record in records or ())
         reason = next(filter(None, errors), f"the reason is in the headers of {name}-{REFUSED_PARTITION}")
@@ -63,6 +66,9 @@ def _status(
     if has_movers:
         cause = f"delayed records are overdue, although workers run; an open transaction in {name} holds them back too"
         return JobStatus(name=target, state="running", stall=Stall(cause, seconds))
+    if (group := _active_owner(cluster.snapshot, target)) is not None:
+        cause = f"stored retries or redriven jobs are due, but no member of the share group {group} reads them"
+        return JobStatus(name=target, state="running", stall=Stall(cause, seconds))
     cause = "delayed records are overdue, because no Ottla worker delivers them"
     if _is_consumed(cluster.snapshot, target):
         return JobStatus(name=target, state="running", stall=Stall(cause, seconds))
@@ -70,6 +76,33 @@ def _status(
     is_notable = seconds >= STALL_SECONDS and not is_retry_topic(target)
     warnings = (f"{cause}; `ottla topic deliver {target}` does",) if is_notable else ()
     return JobStatus(name=target, state="paused", warnings=warnings)
+
+
+def _has_movers(snapshot: ClusterSnapshot, name: str) -> bool:
+    """The movers of a group's retries are also the only readers of its retry topic."""
+    return name in snapshot.groups and snapshot.groups[name].members != 0
+
+
+def _active_owner(snapshot: ClusterSnapshot, topic: str) -> str | None:
+    """Return the share group whose retry topic this is, if it has members. They need no offset in that topic."""
+    if not is_retry_topic(topic):
+        return None
+    for name, group in snapshot.groups.items():
+        queues = {partition.topic for partition in group.backlog}
+        if group.members and any(retry_topic(name, queue) == topic for queue in queues):
+            return name
+    return None
+
+
+def _unread_retries(snapshot: ClusterSnapshot, topic: str) -> dict[TopicPartition, range]:
+    """Return the offsets that were moved to the retry topic of an active group, and that it has not finished."""
+    name = _active_owner(snapshot, topic)
+    partition = TopicPartition(topic, 0)
+    if name is None or not snapshot.groups[name].backlog.get(partition):
+        return {}
+    start = max(snapshot.groups[name].offsets.get(partition, 0), snapshot.start_offsets.get(partition, 0))
+    offsets = range(start, snapshot.end_offsets.get(partition, 0))
+    return {partition: offsets} if offsets else {}
 
 
 def _is_consumed(snapshot: ClusterSnapshot, topic: str) -> bool:
