@@ -386,6 +386,7 @@ def test_a_send_that_could_lose_its_record_is_refused(bootstrap: str) -> None:
     topic = WorkQueue(bootstrap).topic
     name = delays.delay_topic(topic)
     with sync.Admin(bootstrap) as admin, sync.Producer(bootstrap, create_topics=False) as producer:
+        wait_until(lambda: bool(admin.find_topics([topic])), seconds=30, what="the queue")
         assert producer.send(topic, b"now", delay_ms=0).topic == topic
         with pytest.raises(ValueError, match="negative"):
             producer.send(topic, delay_ms=-1)
