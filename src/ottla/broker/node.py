@@ -183,6 +183,7 @@ class Node:
         if hands_over:
             # Clients are served until other brokers lead. So they find the new leader without an error.
             await self._lifecycle.shut_down()
+        self._shares.is_stopping = True
         await self._listeners.stop(self.config.network.stop_timeout_ms / 2000)
         if clean and alone:
             await self._lifecycle.shut_down()

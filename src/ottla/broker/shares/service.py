@@ -69,6 +69,8 @@ class Shares:
         self.parts = parts
         self.delivery: DeliveryStatus | None = None
         """Set by the first request of a member for records."""
+        self.is_stopping = False
+        """True from when the node begins to close its connections. No records are acquired any more."""
         self._followers: list[ImageFollower] = []
         self._coordinator: ShareCoordinator | None = None
 

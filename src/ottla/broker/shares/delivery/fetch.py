@@ -50,6 +50,7 @@ class ShareFetch:
         self._session = session
         self._limits = limits
         self._find = find
+        self._shares = parts.shares
         self._timeouts = parts.timeouts
         self._now_ms = parts.lock_time_ms
         self._has_begun = False
@@ -129,7 +130,11 @@ class ShareFetch:
 
     def _acquire(self) -> None:
         session = self._session
-        shares = {partition: partition.share_of(session.member.member_id) for partition in self._readable()}
+        readable = self._readable()
+        if self._shares.is_stopping:
+            # The stop releases the records of each connection that it closes, while their members still work on them.
+            return
+        shares = {partition: partition.share_of(session.member.member_id) for partition in readable}
         now_ms = self._now_ms()
         share = max(min(sum(shares.values()), OFFSET_MAX), session.pace.quick_count(now_ms), 1)
         demand = replace(self._limits.demand, share=ceil(share))

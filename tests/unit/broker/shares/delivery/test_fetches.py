@@ -165,6 +165,18 @@ async def test_a_disconnect_releases_the_records_and_the_session_and_ends_the_wa
         assert await third.fetch() == [(2, 4, 2)]
 
 
+async def test_a_stopping_broker_does_not_deliver_the_records_of_the_connections_that_it_closes(tmp_path):
+    async with work_queue(tmp_path) as queue:
+        await queue.produce(5)
+        busy, idle = await queue.member(), await queue.member()
+        assert await busy.fetch() == [(0, 4, 1)]
+        fetch = await queue.waiting(idle)
+        await queue.restart()
+        with pytest.raises(ConnectionError):
+            await fetch
+        assert await (await queue.member()).fetch() == [(0, 4, 1)]
+
+
 async def test_the_end_of_a_replaced_connection_does_not_close_the_new_session(tmp_path):
     async with work_queue(tmp_path) as queue:
         await queue.produce(5)
