@@ -74,6 +74,10 @@ class Deliveries:
         """Let the program acknowledge a record."""
         self._handed_out[id(record)] = (lock, record)
 
+    def is_handed_out(self, record: ShareRecord) -> bool:
+        """Return False if the program has acknowledged the record."""
+        return id(record) in self._handed_out
+
     def take_back(self, record: ShareRecord) -> bool:
         """Undo ``hand_out``, and keep the lock. Return False if the program has acknowledged the record."""
         return self._handed_out.pop(id(record), None) is not None

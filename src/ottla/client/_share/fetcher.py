@@ -115,6 +115,16 @@ class ShareFetcher:
         """Return True if a lock was not renewed in time, for example because the partition has a new leader."""
         return now - lock.locked_at > self._sessions[lock.node_id].ledger.lock_seconds
 
+    def why_lost(self, lock: Lock, now: float) -> str | None:
+        """Return the reason why the broker has taken a record back, or None if the lock seems to be held."""
+        if lock.lost is not None:
+            return str(lock.lost)
+        if self.is_lost(lock):
+            return f"the connection to broker {lock.node_id} has ended"
+        if self.cluster.leader(lock.partition.by_name) not in (lock.node_id, -1):
+            return "the partition has a new leader"
+        return "it has expired" if self.has_expired(lock, now) else None
+
     def discard(self, lock: Lock) -> None:
         """Stop keeping a lock that the broker has probably taken back."""
         if lock.lost is None:

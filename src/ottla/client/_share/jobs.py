@@ -45,6 +45,8 @@ class Job(Struct, eq=False, kw_only=True):
     acquired_at: float
     handed_out: ShareRecord | None = None
     """What its handler has, while that runs."""
+    logged_lock: Lock | None = None
+    """The latest lock whose loss has been logged."""
     tries: int = 0
     """The calls of the handler that have begun, in any worker. A lost lock is taken for one."""
     attempts: int = 0

@@ -37,6 +37,8 @@ HANDOVER_SECONDS: Final = 15.0
 """How long a stop waits for retries and dead letters to be stored."""
 LIMITS_SECONDS: Final = 5.0
 """The group's delivery limit is read again after a failure, if it is this old."""
+LOCK_CHECK_SECONDS: Final = 1.0
+"""How often the worker looks for running jobs whose locks are lost."""
 
 
 class WorkerOptions(Struct, frozen=True, kw_only=True):
@@ -133,6 +135,7 @@ class Worker:
 
     async def _work(self) -> None:
         fetcher = self._fetcher
+        self._supervisor.spawn(self._watch_locks(), name="share locks")
         while not self._stopping.is_set():
             fetcher.raise_errors()
             now = self._loop.time()
@@ -325,8 +328,24 @@ class Worker:
         fetcher.discard(job.lock)
         return True
 
+    async def _watch_locks(self) -> None:
+        while True:
+            await asyncio.sleep(LOCK_CHECK_SECONDS)
+            for job in self._handlers:
+                self._log_if_lost(job)
+
+    def _log_if_lost(self, job: Job) -> None:
+        """Log once that the lock of a job is lost, if its handler has the job."""
+        if job.logged_lock is job.lock or job.handed_out is None or not self._deliveries.is_handed_out(job.handed_out):
+            return
+        if (reason := self._fetcher.why_lost(job.lock, self._loop.time())) is not None:
+            job.logged_lock = job.lock
+            self._log.lock_lost(job, reason)
+
     def _take_back(self, job: Job) -> bool:
         """Return False if the job's handler has acknowledged it."""
+        # The lock may have been lost since the last check.
+        self._log_if_lost(job)
         return job.handed_out is None or self._deliveries.take_back(job.handed_out)
 
     def _remove(self, job: Job) -> None:

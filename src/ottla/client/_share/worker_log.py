@@ -62,6 +62,10 @@ class WorkerLog:
             message += ". This is its last delivery: after another crash the broker gives it up"
         self._log(logging.WARNING, message, job, job.crashes)
 
+    def lock_lost(self, job: Job, reason: str) -> None:
+        message = "the lock of %s was lost while its handler was running, so the job may run twice at once: %s"
+        self._log(logging.WARNING, message, job, reason)
+
     def relocked(self, job: Job) -> None:
         level = logging.DEBUG if job.handed_out is None else logging.WARNING
         self._log(level, "%s was delivered again after its lock was lost, and is not started a second time", job)

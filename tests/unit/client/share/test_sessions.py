@@ -21,6 +21,7 @@ from ottla.client import (
     TopicPartition,
     UnsupportedError,
 )
+from ottla.client._share import worker
 from ottla.client._share.ledger import AckType
 from ottla.wire.apis import ApiKey
 from ottla.wire.messages import share_acknowledge_response as acknowledged
@@ -307,6 +308,75 @@ async def test_a_new_leader_does_not_start_a_running_job_again() -> None:
         await consumer.run(handle)
     assert started == [0]
     assert brokers.acks == [(0, AckType.RELEASE), (0, AckType.ACCEPT)]
+
+
+def lost_locks(caplog: pytest.LogCaptureFixture) -> list[str]:
+    return [message for message in caplog.messages if "may run twice at once" in message]
+
+
+@pytest.mark.parametrize("cause", ["connection", "new leader", "expired"])
+async def test_the_lost_lock_of_each_running_job_is_logged_once(
+    cause: str, caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker, "LOCK_CHECK_SECONDS", 0.01)
+    brokers = ShareBrokers(2, 0)
+    brokers.leaders = [0, 0]
+    started = []
+
+    async def handle(record: Any) -> None:
+        started.append(record.offset)
+        await until(lambda: len(started) == 2)
+        if record.offset == 0 and cause == "connection":
+            await brokers.close(0)
+        elif cause == "new leader":
+            brokers.leaders[0] = 1
+        await until(lambda: len(lost_locks(caplog)) >= 2)
+        await asyncio.sleep(0.1)
+        consumer.stop()
+
+    if cause == "expired":
+        brokers.lock_ms = 1000
+        refusal = acknowledged.PartitionData(partition_index=0, error_code=ErrorCode.INVALID_RECORD_STATE)
+        topic = acknowledged.ShareAcknowledgeTopicResponse(topic_id=TOPIC_ID, partitions=[refusal])
+        brokers.handlers[ApiKey.SHARE_ACKNOWLEDGE] = lambda *_: acknowledged.ShareAcknowledgeResponse(responses=[topic])
+    async with brokers, brokers.consumer() as consumer, asyncio.timeout(30):
+        await consumer.run(handle, concurrency=3, stop_timeout_ms=1000)
+    first, second = sorted(lost_locks(caplog))
+    assert "the lock of scripted-0 at offset 0 was lost" in first
+    assert "the lock of scripted-0 at offset 1 was lost" in second
+    assert cause in first
+
+
+async def test_a_lock_that_is_lost_just_before_the_handler_ends_is_logged(caplog: pytest.LogCaptureFixture) -> None:
+    brokers = ShareBrokers(1)
+
+    async def handle(_record: Any) -> None:
+        brokers.refusals[ApiKey.SHARE_FETCH] = ErrorCode.SHARE_SESSION_NOT_FOUND
+        await until(lambda: "SHARE_SESSION_NOT_FOUND" in caplog.text)
+        consumer.stop()
+
+    async with brokers, brokers.consumer() as consumer:
+        await consumer.run(handle, concurrency=2)
+    assert len(lost_locks(caplog)) == 1
+
+
+async def test_a_job_that_its_handler_has_acknowledged_has_no_lock_to_lose(
+    caplog: pytest.LogCaptureFixture, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(worker, "LOCK_CHECK_SECONDS", 0.01)
+    brokers = ShareBrokers(1)
+
+    async def handle(record: Any) -> None:
+        consumer.acknowledge(record, "accept")
+        await consumer.commit()
+        await brokers.close(0)
+        await asyncio.sleep(0.1)
+        consumer.stop()
+
+    async with brokers, brokers.consumer() as consumer:
+        await consumer.run(handle)
+    assert brokers.acks == [(0, AckType.ACCEPT)]
+    assert not lost_locks(caplog)
 
 
 async def test_an_outage_of_the_registry_costs_no_delivery() -> None:
