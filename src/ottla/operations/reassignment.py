@@ -192,10 +192,22 @@ async def cancel(admin: Admin, partitions: Sequence[TopicPartition], warn: Warn)
     """Cancel moves, and remove their throttle. Return the outcome for each partition."""
     outcomes = await admin.alter_reassignments(dict.fromkeys(partitions))
     ended = ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
-    await remove_throttle(admin, warn)
+    # Any other throttle is the user's own.
+    if await _is_any_listed(admin, partitions):
+        await remove_throttle(admin, warn)
     return {
         str(partition): None if error is None or error.code is ended else error for partition, error in outcomes.items()
     }
+
+
+async def _is_any_listed(admin: Admin, partitions: Sequence[TopicPartition]) -> bool:
+    """Return True if a list of throttled replicas names one of these partitions. Ottla never writes ``*``."""
+    listed = {
+        (topic.name, _plain(entry).partition(":")[0])
+        for topic, lists in (await throttled_replicas(admin)).items()
+        for entry in ",".join(lists.values()).split(",")
+    }
+    return any((partition.topic, str(partition.partition)) in listed for partition in partitions)
 
 
 def _throttle(picture: ClusterSnapshot, plan: Plan, rate: int) -> Changes:

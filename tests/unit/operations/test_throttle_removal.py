@@ -15,7 +15,7 @@ from ottla.client._admin.configs import ConfigSynonym
 from ottla.model import TopicPartition
 from ottla.operations.membership.drain_throttle import DrainThrottle
 from ottla.operations.partitions import ClusterSnapshot
-from ottla.operations.reassignment import remove_throttle
+from ottla.operations.reassignment import cancel, remove_throttle
 from ottla.replication.throttle import is_throttled
 
 FOLLOWERS = "follower.replication.throttled.replicas"
@@ -73,6 +73,10 @@ class Configured:
     async def list_reassignments(self) -> dict[TopicPartition, Reassignment]:
         return self.moves
 
+    async def alter_reassignments(self, cancelled: Mapping[TopicPartition, None]) -> dict[TopicPartition, None]:
+        self.moves = {partition: move for partition, move in self.moves.items() if partition not in cancelled}
+        return dict(cancelled)
+
     async def describe_configs(
         self, resources: Iterable[ConfigResource], *, names: Sequence[str]
     ) -> dict[ConfigResource, list[ConfigValue]]:
@@ -102,6 +106,18 @@ class Configured:
                 elif change is not None:
                     self.settings[resource.name, name] = change
         return dict.fromkeys(changes)
+
+
+@pytest.mark.parametrize(("listed", "stays"), [("0:3,11:3", True), ("*", True), ("0:3,1:3", False), ("1:03", False)])
+@pytest.mark.parametrize("has_ended", [False, True])
+async def test_cancelling_a_move_without_a_throttle_removes_none(listed: str, *, stays: bool, has_ended: bool) -> None:
+    settings = {("3", RATE): "7", ("orders", FOLLOWERS): listed}
+    cluster = Configured(settings)
+    moved = TopicPartition("orders", 1)
+    if not has_ended:
+        cluster.moves = {moved: Reassignment(replicas=(3, 1), adding=(3,), removing=(1,))}
+    assert await cancel(cast("Admin", cluster), [moved], pytest.fail) == {"orders-1": None}
+    assert cluster.settings == (settings if stays else {})
 
 
 async def start_drain(cluster: Configured, partition: int, rate: int) -> list[str]:
