@@ -9,7 +9,7 @@ import pytest
 
 from ottla.model import TopicPartition
 from ottla.operations.applications.loss_counts import ERASED, from_entries
-from ottla.streams import App, Tumbling
+from ottla.streams import App, Processor, Record, Tumbling
 from ottla.streams.testing import TestDriver
 
 HEADERS = (("ottla.erased", b"true"),)
@@ -109,10 +109,22 @@ def test_the_records_of_another_topic_are_not_erased(name: str | None) -> None:
     assert (driver.store("t"), unapplied(driver)) == ({"a": 3}, 1)
 
 
-def test_an_erasure_never_deletes_another_key() -> None:
+class UnderOneKey(Processor[str, Any, str, Any]):
+    def process(self, record: Record[str, Any]) -> None:
+        self.context.forward("all", record.value)
+
+
+REKEYED: dict[str, Callable[[Any], Any]] = {
+    "table": lambda events: events.to_table(name="rows").to_stream().map_pairs(lambda _, row: ("all", row), key=str),
+    "records": lambda events: events.records().map_pairs(lambda _, record: ("all", record.value), key=str),
+    "processor": lambda events: events.process(UnderOneKey, key=str),
+}
+
+
+@pytest.mark.parametrize("case", REKEYED)
+def test_an_erasure_never_deletes_another_key(case: str) -> None:
     app = App("view", "unused")
-    changes = app.table("events", key=str, value=dict, name="rows").to_stream()
-    changes.map_pairs(lambda _, row: ("all", row), key=str).group_by_key(name="all").count(name="t")
+    REKEYED[case](app.stream("events", key=str, value=dict)).group_by_key(name="all").count(name="t")
     driver = TestDriver(app)
     send(driver, "a1 b2 a!")
     assert (driver.store("t"), unapplied(driver)) == ({"all": 2}, 1)

@@ -75,8 +75,11 @@ class ErasureRoute:
                 self._targets[node] = _as_plain_tombstone(self._entries[node]) if is_shared else self._entries[node]
                 self.leaves_data |= is_shared
             elif is_first and (node.label in _RECORD_STEPS or isinstance(node, BatchSink)):
-                self._targets[node] = self._entries[node]
-                self.leaves_data |= any(map(_accumulates, walk([node])))
+                following = list(walk([node]))
+                rekeys = any(later.label in _KEY_STEPS or later.label == "map_batch" for later in following)
+                self._targets[node] = _as_plain_tombstone(self._entries[node]) if rekeys else self._entries[node]
+                # The function may drop the tombstone, so the task behind a repartition topic cannot report it.
+                self.leaves_data |= any(_accumulates(later) or _repartitions(later) for later in following)
             else:
                 self.leaves_data = True
 
@@ -105,6 +108,10 @@ def _passes_changes_on(node: Node) -> bool:
 def _accumulates(node: Node) -> bool:
     """Return True if a node treats its records as events, and a tombstone takes none of them back."""
     return node.has_windows or node.deletes_erased_keys or node.label in _KEY_STEPS
+
+
+def _repartitions(node: Node) -> bool:
+    return isinstance(node, Sink) and node.repartition
 
 
 def _written_by(node: Node) -> list[tuple[str, str]]:

@@ -25,6 +25,7 @@ from ottla.streams.processors.processor import Clock, Processor, Timer
 from ottla.streams.processors.stores import StoreDefinition
 from ottla.streams.processors.timers import TimerQueue
 from ottla.streams.stores import StoreSpec
+from ottla.wire.conditions import is_erasure
 
 S = TypeVar("S")
 
@@ -102,6 +103,8 @@ class TaskProcessorContext:
         checked = (
             current.headers if headers is None else check_record(Record(None, None, 0, cast(Any, headers))).headers
         )
+        if value is None and headers is None and is_erasure(current.value, checked) and key != current.key:
+            checked = ()  # The next task would erase that key.
         self.forwarded.append(Record(key, value, timestamp, checked, offset=current.offset))
 
     def schedule(
