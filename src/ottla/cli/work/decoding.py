@@ -3,24 +3,21 @@
 Bytes that name a registered schema are read with it, and all others with ``serde_of``. Nothing here blocks.
 """
 
-from collections.abc import Callable, Mapping
 from functools import cache, partial
 from types import NoneType
 from typing import Annotated, Any, Final, Union, get_origin
-
-import msgspec
 
 from ottla.client._internal import TypeMismatch
 from ottla.formats.contracts.enforcement import with_read_rules
 from ottla.formats.deserializer import Read, reader_of
 from ottla.formats.detection.detector import names_schema
-from ottla.formats.framing import Headers, Part, read_zigzag
-from ottla.formats.python_values import object_maker
+from ottla.formats.framing import Headers, Part
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded, UnknownSchemaError
+from ottla.formats.registry.class_unions import record_union_reader
 from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClientError, topic_subject
 from ottla.formats.serdes import serde_of
-from ottla.formats.values.json_numbers import decode_json, json_decoder
+from ottla.formats.values.json_numbers import encode_json, json_decoder
 from ottla.model.event_classes import is_event_class, members_of
 from ottla.model.models import is_model
 
@@ -86,8 +83,12 @@ class Decoder:
     def _schema_reader(self, schema: RegisteredSchema, message: Message) -> Read:
         members = members_of(self._kind)
         if len(members) > 1 and all(map(is_event_class, members)):
-            return _union_reader(members, schema, message, self._read_plain)
+            return record_union_reader(members, schema, message, reader_of(schema, message), self._make_unnamed)
         return reader_of(schema, message, None if self._kind is Any else self._kind)
+
+    def _make_unnamed(self, fields: Any) -> Any:
+        """Choose the class of a record that has the name of none, as in JSON without a schema."""
+        return self._read_plain(encode_json(fields))
 
 
 def _plain_reader(kind: Any, declared: Any) -> Read:
@@ -109,39 +110,3 @@ def _read_number(read_text: Read, read_binary: Read, data: bytes) -> Any:
     if data.isascii() and data.decode().strip().isprintable():
         return read_text(data)
     return read_binary(data)
-
-
-def _union_reader(classes: list[Any], schema: RegisteredSchema, message: Message, read_json: Read) -> Read:
-    """Return the reader that chooses a class by the name of the record, or else as in JSON without a schema."""
-    makers: Mapping[str, Callable[[Any], Any]] = {kind.__name__: object_maker(kind) for kind in classes}
-    read = reader_of(schema, message)
-    name_of = _record_names(schema, message)
-
-    def read_member(payload: bytes) -> Any:
-        value = read(payload)
-        make = makers.get(name_of(payload))
-        if make is not None:
-            return make(value)
-        return read_json(payload if schema.type == "JSON" else msgspec.json.encode(value))
-
-    return read_member
-
-
-def _record_names(schema: RegisteredSchema, message: Message) -> Callable[[bytes], str]:
-    """Return the function that tells the unqualified name of a valid payload's record."""
-    if schema.type == "AVRO":
-        from ottla.formats.avro_schema import parse_avro
-
-        declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
-        if declared.branches:
-            return lambda payload: declared.branches[read_zigzag(payload, 0)[0]].short_name
-        name = declared.short_name
-    elif schema.type == "PROTOBUF":
-        from ottla.formats.proto.descriptor_reader import proto_names
-        from ottla.formats.proto.indexes import message_at
-
-        name = message_at(proto_names(schema.text, schema.references).file, message).rpartition(".")[2]
-    else:
-        document = decode_json(schema.text.encode())
-        name = str(document.get("title", "")) if isinstance(document, dict) else ""
-    return lambda _payload: name

@@ -41,24 +41,29 @@ def classes_read_by_name(kind: Any) -> list[Any]:
 def json_union_reader(classes: list[Any], schema: RegisteredSchema) -> Read:
     """Return the reader of a JSON Schema's values. Raises ``TypeError`` for classes that cannot be told apart."""
     events = EventClasses(classes, encode=encode_json, decoder_of=partial(json_decoder, dec_hook=read_model))
-    document = decode_json(schema.text.encode())
-    title = document.get("title") if isinstance(document, dict) else None
-    return partial(events.deserialize, default_name=title if isinstance(title, str) else None)
+    return partial(events.deserialize, default_name=_title_of(schema))
 
 
 def record_union_reader(
-    classes: list[Any], schema: RegisteredSchema, message: tuple[int, ...], read_fields: Read
+    classes: list[Any],
+    schema: RegisteredSchema,
+    message: tuple[int, ...],
+    read_fields: Read,
+    make_other: Callable[[Any], Any] | None = None,
 ) -> Read:
-    """Return the reader of an Avro or Protobuf schema's values. Raises ``TypeError`` as ``json_union_reader`` does."""
+    """Return the reader that chooses a class by the name of the record, the message or a JSON Schema's title.
+
+    ``make_other`` gets the fields if no class has that name. Raises ``TypeError`` as ``json_union_reader`` does.
+    """
     forms = stored_forms({kind: kind.__name__ for kind in classes})
     makers = {name: _maker(form) for name, form in forms.items()}
-    only = makers[classes[0].__name__] if len(classes) == 1 else None
+    default = makers[classes[0].__name__] if len(classes) == 1 else make_other
     name_of = _record_names(schema, message)
 
     def read(payload: bytes) -> Any:
         fields = read_fields(payload)
         name = name_of(payload)
-        make = makers.get(name, only)
+        make = makers.get(name, default)
         if make is None:
             listed = ", ".join(kind.__name__ for kind in classes)
             raise ValueError(f"the record {name!r} has the name of none of the classes: {listed}")
@@ -81,8 +86,17 @@ def _maker(form: StoredForm) -> Callable[[Any], Any]:
     return lambda fields: make(form.upgrade({name: value for name, value in fields.items() if name != tag_field}))
 
 
+def _title_of(schema: RegisteredSchema) -> str | None:
+    document = decode_json(schema.text.encode())
+    title = document.get("title") if isinstance(document, dict) else None
+    return title if isinstance(title, str) else None
+
+
 def _record_names(schema: RegisteredSchema, message: tuple[int, ...]) -> Callable[[bytes], str]:
     """Return the function that tells the unqualified name of a valid payload's record."""
+    if schema.type == "JSON":
+        title = _title_of(schema) or ""
+        return lambda _payload: title
     if schema.type == "PROTOBUF":
         from ottla.formats.proto.descriptor_reader import proto_names  # noqa: PLC0415 - only where it is used
         from ottla.formats.proto.indexes import message_at  # noqa: PLC0415

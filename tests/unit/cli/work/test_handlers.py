@@ -17,7 +17,7 @@ from harness.tables import each_row
 from ottla.cli.commands.work import CONCURRENCY, command
 from ottla.cli.work.decoding import NoRegistryError
 from ottla.cli.work.handlers import Handler, HandlerSource, load_handler
-from ottla.client import RejectRecord, ShareConsumer, ShareRecord
+from ottla.client import RejectRecord, ShareConsumer, ShareRecord, upgrade_from
 from ottla.client._internal import DependencyError
 from ottla.formats import serde_of
 from ottla.formats.registry.cache import SchemaCache
@@ -81,6 +81,16 @@ def test_each_type_is_read_from_each_format(writer: str) -> None:
     assert handler(bytes).call(job) == job.value
     if writer != "json":
         assert handler(Fine | Refund).call(job) == Refund(3)
+
+
+@each_row("writer", [writer for writer in THREE_DAYS if writer != "json"])
+def test_a_union_reads_the_former_name_of_a_class(writer: str) -> None:
+    @upgrade_from("Refund", lambda fields: {"hours": fields["days"] * 24})
+    @dataclass
+    class Credit:
+        hours: int
+
+    assert handler(Fine | Credit).call(record(THREE_DAYS[writer])) == Credit(72)
 
 
 def test_pydantic_models() -> None:
