@@ -138,6 +138,16 @@ class Destination:
                 self._retype(source)
             raise
 
+    def is_keyed_by_id(self, change: Change, row: Row) -> bool:
+        """Return True if a tombstone with a change's key would delete its row."""
+        if len(self.keys) == 1 and change.key == row[self.keys[0].name]:
+            return True
+        try:
+            deleted = self._key_row(change)
+        except UnfitRecordError:
+            return False
+        return deleted is not None and deleted.items() <= row.items()
+
     def reload(self) -> Table:
         """Return the current version of the table, if the buffered rows are valid for it."""
         old = self.table

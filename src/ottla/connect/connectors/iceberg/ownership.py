@@ -18,6 +18,8 @@ from ottla.formats.types.model import DataType, Field
 
 KEY_FIELDS: Final = "ottla.connect.key-fields"
 """The table property with the fields of the record key from which a table got its identifier fields."""
+ID_IS_NOT_KEY: Final = "ottla.connect.id-is-not-key"
+"""The table property which says that a row's ID has differed from its record's key, so no erasure finds its rows."""
 GENERATION: Final = "ottla.connect.generation"
 """The table property that each rebuild changes."""
 _WITHOUT_REBUILD: Final = frozenset({("uuid", "text"), ("text", "uuid"), ("date", "timestamp")})

@@ -31,10 +31,12 @@ from ottla.connect.connectors.iceberg.offsets import (
     stored_offsets,
     summary_key,
 )
+from ottla.connect.connectors.iceberg.ownership import ID_IS_NOT_KEY
 from ottla.connect.connectors.iceberg.replacements import MissingValueError, Replacements
 from ottla.connect.connectors.iceberg.routing import Change, Operation, UnfitRecordError
 from ottla.connect.connectors.iceberg.settings import TableOptions
 from ottla.connect.connectors.iceberg.snapshots import FileChanges, add_snapshot
+from ottla.wire.conditions import is_erasure
 
 _REFILL_REMEDY: Final = "stop the connector, empty or drop the table, and reset the offsets"
 
@@ -73,6 +75,7 @@ class TableWriter:
         self._stored: Offsets = {}
         self._firsts: Offsets = {}
         self._has_rows = False
+        self._ids_are_keys = True
         self._buffer: Buffer = (
             Replacements(self._destination, task.hashes) if options.replaces_rows else Appends(self._destination)
         )
@@ -91,7 +94,11 @@ class TableWriter:
             return
         if change.operation is Operation.TRUNCATE:
             self._truncate(partition)
+        elif change.value is None and record.original and is_erasure(record.original.value, record.original.headers):
+            self._erase(change)
         elif (row := self._row(change)) is not None:
+            if change.key is not None and self._ids_are_keys and not change.is_captured:
+                self._ids_are_keys = self._destination.is_keyed_by_id(change, row)
             self._buffer.add(row, change.operation)
         self.starts.setdefault(partition, offset)
         self._ends[partition] = offset + 1
@@ -116,6 +123,7 @@ class TableWriter:
         if table is None:
             return False
         self._stored = stored_offsets(table.metadata, self._task.connector, self._options.branch)
+        self._ids_are_keys = ID_IS_NOT_KEY not in table.properties
         is_own = self._destination.is_own
         is_copy = is_own or (self._options.replaces_rows and change.is_captured)
         if is_copy and self._task.is_from_another_log(self._name, positions_in(self._stored)):
@@ -136,6 +144,13 @@ class TableWriter:
             if not self.starts:
                 self._destination.close()
             raise
+
+    def _erase(self, change: Change) -> None:
+        """Delete the row of an erased key. If IDs are not keys, the row with that ID would be another key's."""
+        row = self._row(change) if self._ids_are_keys else None
+        if row is None:
+            raise UnfitRecordError("the ID columns are not the record's key")
+        self._buffer.add(row, change.operation)
 
     def _skip(self, partition: str, offset: int, change: Change) -> None:
         adds_a_row = change.operation not in (Operation.DELETE, Operation.TRUNCATE)
@@ -179,6 +194,8 @@ class TableWriter:
             transaction.set_properties(
                 {property_key(connector, branch): offsets, first_offsets_key(connector, branch): encode(firsts)}
             )
+            if not self._ids_are_keys:
+                transaction.set_properties({ID_IS_NOT_KEY: "true"})
             if incomplete.columns or incomplete.property_key in latest.properties:
                 transaction.set_properties({incomplete.property_key: incomplete.encode()})
         self._task.show_incomplete(self._name, incomplete)
