@@ -148,6 +148,9 @@ def test_movers_that_end_in_the_middle_of_their_moves_repeat_no_job(
     async def write_and_crash(mover: Mover, records: list[Any]) -> None:
         if not shares:
             return await write(mover, records)
+        # The move is that of all records: its commit must not pass those that are left out.
+        begin = mover._begin_moves
+        monkeypatch.setattr(mover, "_begin_moves", lambda _, ends: begin(records, ends))
         await write(mover, records[:: shares.pop(0)])
         raise CrashError
 
@@ -170,7 +173,7 @@ def test_movers_that_end_in_the_middle_of_their_moves_repeat_no_job(
     monkeypatch.setattr(Mover, "_write", write_and_crash)
     monkeypatch.setattr("ottla.client._share.delayed_jobs.DELETE_SECONDS", 3600)
     assert sorted(run(main())) == list(range(120))
-    assert len(shares) < 4
+    assert len(shares) <= 1
 
 
 def test_the_copies_of_an_unfinished_move_are_not_deleted_before_they_are_found(
