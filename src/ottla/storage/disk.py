@@ -95,7 +95,10 @@ class Disk:
                 return call()
             except OSError as again:
                 error = again
-        raise error
+        try:
+            raise error
+        finally:
+            del error  # Its traceback refers to this frame, and a broker rarely collects reference cycles.
 
     def allocate(self, path: str, size: int) -> None:
         """Create or resize a file that only occupies ``size`` bytes of the disk."""

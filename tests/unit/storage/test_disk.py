@@ -2,9 +2,13 @@
 
 import errno
 import fcntl
+import gc
 import os
 import subprocess
 import sys
+import weakref
+from contextlib import suppress
+from pathlib import Path
 
 import pytest
 
@@ -85,3 +89,17 @@ def test_without_fdatasync_the_drive_is_told_to_write(
     disk.sync_data(fd)
     assert calls[3:] == ["fsync"]
     disk.close(fd)
+
+
+def test_a_failed_call_leaves_no_reference_cycle(tmp_path: Path) -> None:
+    """Each deletion of a segment renames files that it may not have, and a cycle would keep the segment."""
+    disk = Disk()
+    memory = weakref.ref(disk)
+    gc.disable()
+    try:
+        with suppress(FileNotFoundError):
+            disk.rename(f"{tmp_path}/missing", f"{tmp_path}/deleted")
+        del disk
+        assert memory() is None
+    finally:
+        gc.enable()
