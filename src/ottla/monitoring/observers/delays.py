@@ -64,7 +64,8 @@ def _status(
     if seconds <= 0:
         return JobStatus(name=target, state="running" if has_movers else "paused")
     if has_movers:
-        cause = f"delayed records are overdue, although workers run; an open transaction in {name} holds them back too"
+        obstacles = f"a partition that cannot be written, or an open transaction in {name}"
+        cause = f"delayed records are overdue, although workers run; they also wait for {obstacles}"
         return JobStatus(name=target, state="running", stall=Stall(cause, seconds))
     if (group := _active_owner(cluster.snapshot, target)) is not None:
         cause = f"stored retries or redriven jobs are due, but no member of the share group {group} reads them"
