@@ -1,6 +1,8 @@
 """Erasure on one broker, from the request to the files, with the consumers, backups and permissions around it."""
 
+import threading
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
 from random import Random
@@ -204,6 +206,30 @@ def test_the_snapshot_is_erased_with_the_events(
             configure(admin, name, SHORT_DEADLINE)
         wait_erased(admin, topic, snapshots)
     assert files_with(data, [person]) == []
+
+
+def test_a_load_that_outlasts_an_erasure_writes_no_snapshot(
+    admin: Admin, bootstrap: str, indexed_topic: Callable[..., str], person: bytes, tmp_path: Path
+) -> None:
+    topic = indexed_topic(1, SHORT_DEADLINE)
+    snapshots = f"{topic}-ottla-snapshots"
+    is_folding, is_erased = threading.Event(), threading.Event()
+
+    def fold(count: int, _: bytes) -> int:
+        is_folding.set()
+        assert is_erased.wait(SECONDS)
+        return count + 1
+
+    with EventStore(bootstrap, topic, state=int, fold=fold, snapshot_every=1) as store, ThreadPoolExecutor() as pool:
+        store.append(person, [b"private"], expected=-1)
+        loading = pool.submit(store.load_state, person)
+        assert is_folding.wait(SECONDS)
+        # In another process, because the fold holds the thread of this one's clients.
+        Ottla(bootstrap, tmp_path)("topic", "erase", topic, "--key", person.decode(), "--yes")
+        Ottla(bootstrap, tmp_path)("topic", "erasures", topic, "--wait")
+        is_erased.set()
+        loading.result()
+    assert admin.latest_record(snapshots, person) is None
 
 
 @pytest.mark.parametrize("restarts", [False, True])

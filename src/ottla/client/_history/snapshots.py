@@ -4,7 +4,8 @@ Invariants:
 - A snapshot is only a cache. It is used if its digest matches and its version is in the key's history. No failure of
   the snapshot topic fails a load.
 - A snapshot is a conditional append on an offset that was read before the events. An erasure writes to the snapshot's
-  key after it has erased the events, so a state from before the erasure is either refused or erased.
+  key after it has erased the events, so a state from before the erasure is either refused or erased. That
+  record is removed in time, so the version is checked again before the write.
 """
 
 import asyncio
@@ -130,9 +131,10 @@ class Snapshots:
         )
         try:
             async with asyncio.timeout(WAIT_SECONDS):
+                await self._loader.load(key, Version.parse(version_id), must_verify=True)
                 record = SerializedRecord(key=key, value=value, headers=headers)
                 await slot.topic.write([record], time_ns() // 1_000_000)
-        except ConflictError:
+        except (ConflictError, IncompleteHistoryError):
             pass  # Another load or an erasure was first.
         except RecordTooLargeError as error:
             self._events.warn_once("a state gets no snapshot, because it is too large", error)
