@@ -56,7 +56,8 @@ def show_entity(entity: Entity, output: str) -> None:
         case "connector_description":
             _connector(entity, output)
         case _ if (message := _message(entity)) is not None:
-            _line(message)
+            for line in message.split("\n"):
+                _line(line)
         case _:
             print_json(entity)
 

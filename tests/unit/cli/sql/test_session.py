@@ -142,6 +142,11 @@ def test_the_errors_of_failed_and_of_running_queries_are_shown(capfdbinary: pyte
     assert capfdbinary.readouterr().out.decode().splitlines()[-2:] == ["A: no topic", "B: last error: timeout"]
 
 
+def test_a_message_keeps_its_lines_and_no_other_control_character(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+    show_entity({"@type": "currentStatus", "commandStatus": {"message": "Recomputing A.\nA \x1b moves."}}, "table")
+    assert capfdbinary.readouterr().out.decode().splitlines() == ["Recomputing A.", "A \\x1b moves."]
+
+
 def test_a_script_stops_at_the_first_error(server: Server) -> None:
     done = run(server, text="SET 'a'='b';\nSHOW wrong;\nSHOW STREAMS;")
     assert (done.returncode, done.stderr) == (1, "error: this is wrong. In: SHOW wrong;\n")
