@@ -40,7 +40,8 @@ class _Graph:
         self.edges: list[_Edge] = []
         self._vertices: dict[object, _Vertex] = {}
         groups = {f"Global table {part.stores[0].name}": list(walk(part.sources)) for part in topology.global_parts}
-        groups |= {f"Sub-topology {part.number}": list(walk(part.sources)) for part in topology.split()}
+        for part in topology.split():
+            groups[f"Sub-topology {part.number}"] = [node for node in walk(part.sources) if not node.is_marker]
         for title, nodes in groups.items():
             self.groups[title] = []
             for node in nodes:
@@ -57,7 +58,7 @@ class _Graph:
             yield _Edge(self._vertex(("store", name), "store", name, group), vertex)
         for name in dict.fromkeys(store.name for store in node.writes):
             yield _Edge(vertex, self._vertex(("store", name), "store", name, group))
-        for child in node.children:
+        for child in node.consumers():
             yield _Edge(vertex, self._vertices[child])
         if isinstance(node, Sink):
             yield _Edge(vertex, self._vertex(("topic", node.topic), "topic", node.topic, self.topics))

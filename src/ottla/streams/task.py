@@ -434,7 +434,7 @@ class Task:
         if error is not ERASURE:
             self._losses.fail(record, 0, error)
             return
-        route = ErasureRoute(self.topology, self._context.topic, self._graph.by_node, self._graph.entries)
+        route = ErasureRoute(self.topology, self._context.topic, self._graph)
         if route.leaves_data:
             assert record.offsets is not None
             self._losses.count(ERASED, 1, record.offsets[0])

@@ -62,10 +62,21 @@ class Node(Struct, kw_only=True, eq=False):
     """Whether its records get other keys, although its label is that of a step that keeps them."""
     deletes_erased_keys: bool = False
     """Whether it aggregates events by their keys, so that an erasure deletes one row (``operators/erasures``)."""
+    ends_table: bool = False
+    """Whether its children take the changes of a table as a stream, so that their functions get deletions as None."""
     value_use: Literal["none", "read", "own"] = "own"
     """What it does with the keys and values that its siblings get too: it ignores them, only reads them during the
     call, or needs its own, because it may change them, keep them or pass them on."""
     children: list["Node"] = []
+
+    @property
+    def is_marker(self) -> bool:
+        """Whether it is no operation, and only marks where a table becomes a stream."""
+        return self.ends_table and self.build is None
+
+    def consumers(self) -> list["Node"]:
+        """Return its children, with those of a marker in the marker's place."""
+        return [node for child in self.children for node in (child.children if child.is_marker else [child])]
 
     def then(
         self, label: str, build: Build, *, writes: Iterable[StoreSpec] = (), reads: Iterable[StoreSpec] = ()
@@ -104,6 +115,8 @@ class Sink(Node, kw_only=True, eq=False):
     """The partition count of a repartition topic, if the application chooses it."""
     exchange: Literal["subscription", "response"] | None = None
     """The role of a foreign-key join's topic. It takes its partition count from the table that its records meet."""
+    reader: Source | None = None
+    """The source that reads a repartition topic back."""
 
 
 class DynamicSink(Node, kw_only=True, eq=False):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from contextlib import nullcontext
 from typing import Any
 
 import pytest
@@ -147,3 +148,99 @@ def test_a_sink_of_the_records_gets_the_tombstone() -> None:
         send(driver, "a!")
         assert unapplied(driver) == 0
     assert [(record.key, record.value, record.headers) for record in received] == [("a", None, HEADERS)]
+
+
+def double(total: int) -> int:
+    return total * 2
+
+
+def count(events: Any) -> Any:
+    return events.group_by_key().count(name="t")
+
+
+NEVER_NULL: dict[str, Callable[[Any], Any]] = {
+    "count": lambda events: count(events).to_stream(),
+    "updates": lambda events: count(events).to_stream(emit="update"),
+    "ttl": lambda events: events.group_by_key().count(name="t", ttl="1h").to_stream(),
+    "view": lambda events: count(events).map(int).to_stream(),
+    "copy": lambda events: count(events).map(int, name="copy").to_stream(),
+    "table of changes": lambda events: count(events).to_stream().to_table(name="copy").to_stream(),
+    "filtered table": lambda events: events.filter(bool).map(amount).to_table(name="t").to_stream(),
+}
+
+
+@pytest.mark.parametrize("is_backlog", [False, True])
+@pytest.mark.parametrize("case", NEVER_NULL)
+def test_the_tombstone_passes_the_functions_after_an_aggregate(case: str, is_backlog: bool) -> None:
+    app = App("view", "unused")
+    totals = NEVER_NULL[case](app.stream("events", key=str, value=dict))
+    totals.filter(lambda total: total > 0).map(double).to("out", value=int)
+    driver = TestDriver(app)
+    with driver.batch() if is_backlog else nullcontext():
+        send(driver, "a1 b1 c1 a! c! c1")
+    assert (driver.store("t"), unapplied(driver)) == ({"b": 1, "c": 1}, 0)
+    last = {record.key: (record.value, record.headers) for record in driver.read_records("out", key=str, value=int)}
+    assert last == {"a": (None, HEADERS), "b": (2, ()), "c": (2, ())}
+
+
+UNREACHABLE: dict[str, Callable[[Any, Callable[[Any], None]], Any]] = {
+    "sink": lambda totals, see: totals.to_stream().sink(lambda records: [see(record.value) for record in records]),
+    "records": lambda totals, see: totals.to_stream().records().peek(lambda record: see(record.value)),
+    "routed": lambda totals, see: totals.to_stream().to(lambda total: see(total) or "out", value=int),
+    "other key": lambda totals, see: totals.to_stream().select_key(see, key=int),
+    "repartitioned": lambda totals, see: totals.to_stream().repartition(name="again").peek(see),
+    "suppressed": lambda totals, see: totals.suppress(0, name="held").to_stream().peek(see),
+    "current": lambda totals, see: totals.current(name="now").to_stream().peek(see),
+}
+
+
+@pytest.mark.parametrize("case", UNREACHABLE)
+def test_a_function_after_an_aggregate_that_cannot_be_passed_is_counted(case: str) -> None:
+    seen: list[int | None] = []
+    app = App("view", "unused")
+    UNREACHABLE[case](count(app.stream("events", key=str, value=dict)), seen.append)
+    with TestDriver(app) as driver:
+        send(driver, "a1 a! b1")
+        erasures = unapplied(driver)
+    assert (seen, erasures) == ([1, 1], 1)
+
+
+def test_a_join_of_aggregates_passes_on_its_updates_and_deletes_its_row() -> None:
+    app = App("view", "unused")
+    totals = count(app.stream("events", key=str, value=dict))
+    others = app.stream("others", key=str, value=dict).group_by_key().sum(amount, name="others")
+    joined = others.outer_join(totals, lambda other, total: (other or 0) + (total or 0))
+    joined.to_stream().map(double).to("out", value=int)
+    driver = TestDriver(app)
+    send(driver, "a5", "others")
+    send(driver, "a1 b1 a! b!")
+    written = [(record.key, record.value, record.headers) for record in driver.read_records("out", key=str, value=int)]
+    assert (written[-2:], unapplied(driver)) == ([("a", 10, ()), ("b", None, ())], 0)
+
+
+def test_the_functions_after_a_table_of_the_topic_get_its_deletions() -> None:
+    seen: list[int | None] = []
+    app = App("view", "unused")
+    app.table("events", key=str, value=dict, name="t").map(amount).to_stream().peek(seen.append)
+    driver = TestDriver(app)
+    send(driver, "a1 a!")
+    assert (seen, unapplied(driver)) == ([1, None], 0)
+
+
+BEHIND_A_REPARTITION: dict[str, tuple[Callable[[Any], Any], int]] = {
+    "count": (lambda changes: changes.group_by_key(name="keys").count(name="n"), 1),
+    "window": (lambda changes: changes.group_by_key(name="keys").window(Tumbling("1h", grace=0)).count(name="n"), 1),
+    "twice": (lambda changes: changes.repartition(name="first").group_by_key(name="keys").count(name="n"), 1),
+    "table": (lambda changes: changes.repartition(name="keys").to_table(name="n"), 0),
+    "regrouped": (lambda changes: changes.to_table(name="u").group_by(amount, key=int, name="g").count(name="n"), 0),
+}
+
+
+@pytest.mark.parametrize("case", BEHIND_A_REPARTITION)
+def test_changes_that_are_aggregated_behind_a_repartition_topic_are_counted(case: str) -> None:
+    build, expected = BEHIND_A_REPARTITION[case]
+    app = App("view", "unused")
+    build(app.stream("events", key=str, value=dict).to_table(name="t").to_stream())
+    driver = TestDriver(app)
+    send(driver, "a1 b2 a!")
+    assert unapplied(driver) == expected

@@ -182,9 +182,10 @@ def repartitioned(flow: Flow[Any, Any], name: str, partitions: int | None = None
     topology.claim(name, "repartition")
     topic = topology.repartition(name)
     build = partial(TopicWriter, topic, repartition_key(key), value)
-    flow.node.children.append(Sink(label="sink", build=build, topic=topic, repartition=True, partitions=partitions))
     source = add_source(topology, Source(label="source", topics=(topic,), key=key, value=value))
     source.key, source.value = key, value  # The subjects of an internal topic are those of its writer.
+    sink = Sink(label="sink", build=build, topic=topic, repartition=True, partitions=partitions, reader=source)
+    flow.node.children.append(sink)
     return source
 
 

@@ -32,7 +32,7 @@ from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.session import SessionStoreSpec
 from ottla.streams.stores.suppression import suppression_spec
 from ottla.streams.stores.versioned import versioned_spec
-from ottla.streams.topology import Node, Source, Topology, check_name
+from ottla.streams.topology import Node, Source, Topology, check_name, merged
 from ottla.streams.values.stored import repartition_key, stored
 from ottla.streams.windows.finals import FinalResults
 from ottla.streams.windows.suppress import Suppress, Suppression, suppressed_view
@@ -91,12 +91,14 @@ class Table(Flow[K, V]):
         node = self.node
         match emit or self.emit:
             case "update":
-                pass
+                node = merged([node])
+                node.ends_table = True
             case "coalesced":
                 if any(isinstance(store, SessionStoreSpec) for store in self.view.stores):
                     self.view.require_old_values()
                 node = node.then("coalesce", partial(Coalesce, self.key_serde))
                 node.merges_changes = True
+                node.ends_table = True
             case "final" if self.finals is not None:
                 node = self.finals.node()
             case "final":

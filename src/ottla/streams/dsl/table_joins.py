@@ -114,8 +114,9 @@ class TableJoinBuilder:
     def _through(self, node: Node, sink: Sink, key: Serde, value: Serde) -> Source:
         """Write a node's results to an internal topic. Return the source that reads them back."""
         check_name(sink.topic, "an internal topic")
-        node.children.append(replace(sink, label="sink", repartition=True))
-        return add_source(self._topology, Source(label="source", topics=(sink.topic,), key=key, value=value))
+        source = add_source(self._topology, Source(label="source", topics=(sink.topic,), key=key, value=value))
+        node.children.append(replace(sink, label="sink", repartition=True, reader=source))
+        return source
 
     def _forks(self, result: Node) -> list[Node]:
         """Return the nodes that forward one record to both tables, on different paths."""

@@ -20,8 +20,8 @@ from ottla.streams.topology import DynamicSink, Node, Sink, SubTopology, leads_t
 _ANY_TOPIC: Final = ("topic",)
 
 
-class _Gate:
-    """Stands behind the stateless operators that follow a source, and can hold their results back."""
+class Gate:
+    """Can hold results back: those of the stateless operators that follow a source, or the changes of a table."""
 
     def __init__(self, forward: Forward) -> None:
         self.forward = forward
@@ -42,7 +42,9 @@ class Graph(Struct, frozen=True):
     inputs: dict[str, Forward]
     entries: dict[Node, Forward]
     """The function that takes the records of each node."""
-    gates: dict[str, _Gate]
+    gates: dict[str, Gate]
+    table_ends: dict[Node, Gate]
+    """The gate behind each node where a table becomes a stream."""
     splits_batches: bool
     """Whether the rest of a batch may overtake pending results, because no operator can tell the difference."""
     reached: dict[str, list[Operator]]
@@ -93,7 +95,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
     entries: dict[Node, Forward] = {}
     reach: dict[Node, _Access] = {}
     ends = {source: _last_stateless(source) for source in topology.sources if source.build is None}
-    gates: dict[Node, _Gate] = {}
+    gates: dict[Node, Gate] = {}
     has_conflicts = False
     for node in reversed(list(walk(topology.sources))):
         branches = [reach[child] for child in node.children]
@@ -105,8 +107,8 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
         if any(first.conflicts(second) for first, second in combinations(branches, 2)):
             entry = _one_at_a_time(entry)
             has_conflicts = True
-        if node.is_stateless and node in ends.values():
-            entry = gates[node] = _Gate(entry)
+        if node.ends_table or (node.is_stateless and node in ends.values()):
+            entry = gates[node] = Gate(entry)
         if node.build is not None:
             operators[node] = node.build(context, entry)
             entry = operators[node].process
@@ -124,6 +126,7 @@ def build_graph(topology: SubTopology, context: Context) -> Graph:
         inputs=inputs,
         entries=entries,
         gates=gated,
+        table_ends={node: gate for node, gate in gates.items() if node.ends_table},
         splits_batches=not has_conflicts and _observers_are_upstream(operators),
         reached={
             topic: [operators[node] for node in walk([source]) if node in operators]
@@ -167,12 +170,16 @@ def _isolated(children: Sequence[Node], entries: Mapping[Node, Forward]) -> list
     """Return the entry functions of siblings. One that may change its records gets copies if a later one uses them."""
     isolated = []
     for index, child in enumerate(children):
-        is_shared = any(later.value_use != "none" for later in children[index + 1 :])
-        if is_shared and child.value_use == "own":
+        is_shared = any(_value_uses(later) - {"none"} for later in children[index + 1 :])
+        if is_shared and "own" in _value_uses(child):
             isolated.append(_with_copies(entries[child]))
         else:
             isolated.append(entries[child])
     return isolated
+
+
+def _value_uses(node: Node) -> set[str]:
+    return {user.value_use for user in (node.children if node.is_marker else [node])}
 
 
 def _with_copies(process: Forward) -> Forward:
