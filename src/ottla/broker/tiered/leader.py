@@ -285,6 +285,10 @@ class TieredLeader:
         async with parts.writer.uploads.slot():
             if not (pending := self.pending()):
                 return
+            if partition.log.is_erasing:  # Nothing rewrites a remote segment.
+                raise KafkaError(
+                    ErrorCode.POLICY_VIOLATION, "an erasure is not finished; `ottla topic erasures` lists it"
+                )
             segment, next_offset = pending[0]
             segment_id = self._upload_id(segment.base_offset, next_offset)
             upload = prepare_upload(partition.log, segment, next_offset, segment_id, parts.shared.clock.now_ms())

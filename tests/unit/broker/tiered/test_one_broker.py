@@ -361,3 +361,26 @@ async def test_a_bucket_that_hangs_delays_only_remote_reads(tmp_path: Path, monk
 async def test_a_wrong_bucket_is_refused_at_the_start(tmp_path: Path, settings: dict[str, str], message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         await Tiered(tmp_path, tmp_path / "bucket", 1, settings).start(1)
+
+
+async def test_nothing_is_uploaded_until_an_erasure_is_finished(tmp_path: Path) -> None:
+    person = b"ann@example.org"
+    async with tiered(tmp_path) as cluster:
+        await cluster.create({"remote.storage.enable": "false", "ottla.key.index": "true"})
+        await cluster.produce(build_batch([(FIRST_MS, person, b"private")]))
+        await eventually(lambda: (index := cluster.replica().log.key_index) is not None and index.ready)
+        await cluster.admin.erase_key(TOPIC, person)
+        await cluster.fill(3, 23)
+        await cluster.alter({"ottla.key.index": "false", "remote.storage.enable": "true"})
+
+        def has_key() -> bool:
+            return any(person in path.read_bytes() for path in cluster.objects("*.log"))
+
+        async def is_held_back() -> bool:
+            assert not has_key()
+            return any("an erasure is not finished" in row.finding for row in await check_tiering(cluster.admin, [1]))
+
+        await eventually(is_held_back)
+        await cluster.alter({"ottla.erasure.deadline.ms": "1000"})
+        await cluster.wait_tiered()
+        assert not has_key()
