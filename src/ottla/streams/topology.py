@@ -71,7 +71,7 @@ class Node(Struct, kw_only=True, eq=False):
 
     @property
     def is_marker(self) -> bool:
-        """Whether it is no operation, and only marks where a table becomes a stream."""
+        """Whether it is no operation, and only shows where a table becomes a stream."""
         return self.ends_table and self.build is None
 
     def consumers(self) -> list["Node"]:

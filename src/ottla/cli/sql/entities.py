@@ -56,8 +56,7 @@ def show_entity(entity: Entity, output: str) -> None:
         case "connector_description":
             _connector(entity, output)
         case _ if (message := _message(entity)) is not None:
-            for line in message.split("\n"):
-                _line(line)
+            _line(*message.split("\n"))
         case _:
             print_json(entity)
 
@@ -216,5 +215,5 @@ def _table(headings: Sequence[str], rows: Sequence[Sequence[Any]], output: str) 
     Table(headings, table_width(output)).show(rows)
 
 
-def _line(text: str) -> None:
-    put(f"{cell_text(text)}\n")
+def _line(*texts: str) -> None:
+    put("".join(f"{cell_text(text)}\n" for text in texts))
