@@ -7,7 +7,7 @@ import fastavro
 from msgspec.structs import replace
 
 from ottla.formats.avro import declared_avro
-from ottla.formats.avro_schema import is_bare_bytes, parse_avro
+from ottla.formats.avro_schema import AvroSchema, is_bare_bytes, parse_avro
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.serializer import Declared
 from ottla.formats.types.avro import avro_value_writer, to_avro
@@ -16,7 +16,7 @@ from ottla.formats.types.model import DataType
 from ottla.formats.types.registered import declare_avro, schema_type
 from ottla.formats.values.avro_decoding import avro_decoder
 from ottla.formats.values.avro_layout import fastavro_schema
-from ottla.sql.formats.coercion import Branch, Microseconds
+from ottla.sql.formats.coercion import TAG, Branch, Microseconds
 from ottla.sql.formats.foreign_schemas import ForeignSchema, rewritten, with_union_structs
 from ottla.sql.formats.layout import AVRO_NAMESPACE, Layout
 
@@ -36,6 +36,8 @@ def decoder(schema: RegisteredSchema, message: tuple[int, ...]) -> Convert:
     fastavro.read.LOGICAL_READERS[f"long-{_MICROSECONDS}"] = lambda number, *_: Microseconds(number)
     declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
     read = avro_decoder(fastavro_schema(declared, _for_reading))
+    if _is_untagged_union(declared):
+        read = _with_tag(read)
 
     def decode(payload: bytes) -> Any:
         try:
@@ -50,6 +52,25 @@ def foreign(schema: RegisteredSchema, name: str | None) -> ForeignSchema:
     data_type = rewritten(schema_type(schema.type, schema.text, schema.references), _as_in_connect)
     declared = declared_avro(schema.text, schema.references, avro_value_writer(data_type), any_year=True)
     return ForeignSchema(with_union_structs(data_type, _branch_name), declared)
+
+
+def _is_untagged_union(schema: AvroSchema) -> bool:
+    """Return True for a union of several records in which neither a record nor a field has the name ``TAG``."""
+    branches = [branch for branch in schema.branches if branch.kind != "null"]
+    if len(branches) < 2 or any(branch.kind not in ("record", "error") for branch in branches):
+        return False
+    names = [branch.short_name for branch in branches] + [field.name for branch in branches for field in branch.fields]
+    return TAG not in map(str.upper, names)
+
+
+def _with_tag(read: Convert) -> Convert:
+    """Tag each record with its name, which an event has in ``type`` if it is stored as JSON."""
+
+    def read_tagged(payload: bytes) -> Branch | None:
+        branch = read(payload)
+        return None if branch is None else Branch(branch.names, branch.value, tag=branch.names[0])
+
+    return read_tagged
 
 
 def _as_in_connect(data_type: DataType) -> DataType:

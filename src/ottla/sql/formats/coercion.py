@@ -28,6 +28,8 @@ from ottla.sql.types import BIGINT, INTEGER, UNIT_MS
 
 FAILURES: Final = (ValueError, TypeError, ArithmeticError, RecursionError)
 """What a conversion raises for a value that does not fit."""
+TAG: Final = "TYPE"
+"""The column that takes a ``Branch.tag``, in upper case."""
 _INTEGER: Final = re.compile(r"\s*[-+]?[0-9]+\s*")
 _NUMBER: Final = re.compile(r"\s*[-+]?[0-9]+(?:\.[0-9]*)?\s*")
 _DOUBLE: Final = re.compile(
@@ -40,6 +42,8 @@ class Branch(Struct, frozen=True):
 
     names: tuple[str, ...]
     value: Any
+    tag: str | None = None
+    """What a ``STRING`` column with the name ``TAG`` takes, beside the columns that take the value or its fields."""
 
 
 class Microseconds(Struct, frozen=True):
@@ -96,10 +100,12 @@ def _fields(
     steps = [
         (name, name.upper(), coercer(data_type, _within(f"{noun} {name}", on_fraction))) for name, data_type in fields
     ]
+    upper_names = {upper for _, upper, _ in steps}
+    tag_names = [name for name, data_type in fields if name.upper() == TAG and data_type.kind == "string"]
 
     def convert_fields(record: Any) -> list[Any]:
         if type(record) is not dict:
-            record = _record(record, {upper for _, upper, _ in steps})
+            record = _record(record, upper_names, tag_names)
         folded = None
         values = []
         for name, upper, convert in steps:
@@ -117,14 +123,15 @@ def _fields(
     return convert_fields
 
 
-def _record(value: Any, upper_names: set[str]) -> dict[str, Any]:
+def _record(value: Any, upper_names: set[str], tag_names: Sequence[str]) -> dict[str, Any]:
+    tag = None
     if type(value) is Branch:
-        if any(name.upper() in upper_names for name in value.names):
-            return dict.fromkeys(value.names, value.value)
-        value = value.value
+        tag = value.tag
+        is_declared = any(name.upper() in upper_names for name in value.names)
+        value = dict.fromkeys(value.names, value.value) if is_declared else value.value
     if not isinstance(value, dict):
         raise _mismatch(value, "a record with fields")
-    return value
+    return value if tag is None else value | dict.fromkeys(tag_names, tag)
 
 
 def _struct(struct: DataType, on_fraction: OnFraction | None) -> Convert:

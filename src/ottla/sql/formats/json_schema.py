@@ -77,10 +77,55 @@ def _union_reader(union: DataType) -> Convert:
         candidates = [candidate for candidate in branches if candidate[0].kind in kinds]
         if not candidates:
             return value
-        _, names, convert = min(candidates, key=lambda found: (kinds.index(found[0].kind), _distance(found[0], value)))
+        # A value belongs to the branch that it names, even if it is otherwise invalid.
+        candidates = [candidate for candidate in candidates if _has_symbols(candidate[0], value)] or candidates
+        if len(candidates) > 1:
+            candidates.sort(key=lambda candidate: _rank(candidate[0], value))
+        _, names, convert = candidates[0]
         return Branch(names, convert(value))
 
     return read
+
+
+def _has_symbols(branch: DataType, value: Any) -> bool:
+    """Return False if a field of a value contradicts its ``enum`` or ``const``, as another event's ``type`` does."""
+    return all(
+        _satisfies(field.type, value[field.name])
+        for field in branch.fields
+        if field.type.kind == "enum" and field.name in value
+    )
+
+
+def _rank(branch: DataType, value: Any) -> tuple[bool, int, int]:
+    """The branch with the lowest rank gets the value. It may satisfy several branches, or none."""
+    return not _satisfies(branch, value), _KINDS[type(value)].index(branch.kind), _distance(branch, value)
+
+
+def _satisfies(data_type: DataType, value: Any) -> bool:
+    """Return True if a value is one of a type. Types lack bounds, patterns, and constants that are not strings."""
+    if data_type.kind == "any":
+        return True
+    if value is None:
+        return data_type.optional
+    match data_type.kind, value:
+        case "union", _:
+            return any(_satisfies(branch, value) for branch in data_type.branches)
+        case "enum", _:
+            return value in data_type.symbols
+        case "array", list():
+            return all(_satisfies(data_type.item, item) for item in value)
+        case "map", dict():
+            return all(_satisfies(data_type.item, item) for item in value.values())
+        case "struct", dict():
+            if not data_type.open and value.keys() - {field.name for field in data_type.fields}:
+                return False
+            return all(
+                _satisfies(field.type, value[field.name]) if field.name in value else field.omissible
+                for field in data_type.fields
+            )
+        case _, Decimal() if value == value.to_integral_value():
+            return data_type.kind in _KINDS[int]  # To JSON Schema, 1.0 is an integer.
+    return data_type.kind in _KINDS[type(value)]
 
 
 def _distance(branch: DataType, value: Any) -> int:
