@@ -5,7 +5,8 @@ the class, or of any other one with these fields, or dictionaries.
 """
 
 import io
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Unpack
 
@@ -22,7 +23,7 @@ from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptio
 from ottla.formats.values.avro_decoding import avro_decoder
 from ottla.formats.values.avro_layout import fastavro_schema
 from ottla.formats.values.avro_numbers import is_temporal_type
-from ottla.formats.values.avro_unions import indistinguishable_records
+from ottla.formats.values.avro_record_names import RecordNames, has_record_union, record_names
 from ottla.formats.values.avro_values import value_preparer
 
 
@@ -51,16 +52,37 @@ class AvroSerializer(SchemaSerializer):
         super().__init__(registry, declared, lambda latest: declare(latest.text, latest.references), options)
 
 
-def avro_reader(schema: RegisteredSchema, *, name_records: bool = False) -> Callable[[bytes], Any]:
+def avro_reader(
+    schema: RegisteredSchema, *, name_records: bool = False, versions: Callable[[], Sequence[RegisteredSchema]] = tuple
+) -> Callable[[bytes], Any]:
     """Return what makes plain values of bytes that were written with a schema.
 
-    With ``name_records``, a record that only its name tells from another one in its union is ``{name: record}``.
+    With ``name_records``, the records of unions have the names that ``named_records`` finds with ``versions``.
     """
     declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
     if is_bare_bytes(declared):
         return bytes
-    named = indistinguishable_records(declared) if name_records else ()
+    named = named_records(schema, declared, versions) if name_records else None
     return avro_decoder(fastavro_schema(declared), named=named, clamp=True)
+
+
+def named_records(
+    schema: RegisteredSchema, declared: AvroSchema, versions: Callable[[], Sequence[RegisteredSchema]]
+) -> RecordNames | None:
+    """Return the records of a schema's unions that are read with their names. ``declared`` is the parsed schema.
+
+    ``versions`` returns those of the topic's subject, from old to new. It is called only for a union of records.
+    """
+    if not has_record_union(declared):
+        return None
+    earlier: list[AvroSchema] = []
+    for version in versions():
+        if (version.text, version.references) == (schema.text, schema.references):
+            return record_names([*earlier, declared])
+        if version.type == "AVRO":
+            with suppress(AvroError):  # Registries hold invalid schemas, with which nothing can have been read.
+                earlier.append(parse_avro(version.text, list(version.references.values()), check_names=False))
+    return record_names([declared])
 
 
 def is_one_value(schema: RegisteredSchema, data: bytes) -> bool:

@@ -297,3 +297,34 @@ def test_records_of_confluents_serializers(topic, registry_url, kind, in_header)
         key = avro.AvroSerializer(client, '"string"', conf=config)("c1", context(topic.name, "key", headers))
         sent = Sent(write(value, context(topic.name, "value", headers)), key, headers)
     assert topic.table([sent]).arrow.to_pylist() == [{"_key": "c1", **row}]
+
+
+SHOP = field("shop", "string", default="")
+EARNED = record("Earned", points="int")
+SPENT = record("Spent", points="int")
+EARNED_IN_SHOP = record("Earned", SHOP, points="int")
+SPENT_IN_SHOP = record("Spent", SHOP, points="int")
+
+
+@pytest.mark.parametrize("sampled", [0, 1, None])
+def test_the_records_of_a_union_keep_their_names_when_their_fields_diverge(topic, sampled):
+    records = [
+        topic.avro(union, (name, {"points": points}))
+        for union in ([EARNED, SPENT], [EARNED, SPENT_IN_SHOP])
+        for name, points in (("Earned", 100), ("Spent", 30))
+    ]
+    balance = "sum(coalesce((_value->>'$.Earned.points')::int, 0) - coalesce((_value->>'$.Spent.points')::int, 0))"
+    assert topic.table(records, sampled=sampled).texts(balance) == ["140"]
+    # Retention has removed the records of the first version.
+    assert topic.table(records[2:], sampled=sampled).texts(balance) == ["70"]
+
+
+def test_the_records_of_a_union_keep_their_fields_in_place_when_these_become_the_same(topic):
+    records = [
+        topic.avro(union, (name, {"points": 1}))
+        for union in ([EARNED, SPENT_IN_SHOP], [EARNED_IN_SHOP, SPENT_IN_SHOP])
+        for name in ("Earned", "Spent")
+    ]
+    table = topic.table(records)
+    assert table.texts("_value->>'$.points'") == ["1"] * 4
+    assert table.texts("_value->>'$._type'") == [None, None, "Earned", "Spent"]

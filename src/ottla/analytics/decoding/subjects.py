@@ -28,6 +28,8 @@ class Subjects:
         self._schema_of = partial(SchemaCache(lambda: registry).load, subject=self._subject)
         self._readers = SchemaReaders(self._schema_of, with_read_rules(self._reader))
         self._writers: dict[Hashable, Writer] = {}
+        self._versions: Sequence[RegisteredSchema] = ()
+        """Those of the topic's subject, when they were last fetched."""
 
     def locate(self, data: bytes, headers: Headers) -> tuple[Writer, bytes]:
         """Return the writer of a key or a value, and its payload."""
@@ -62,7 +64,7 @@ class Subjects:
 
         Without any, return the versions of the topic's subject.
         """
-        schemas = self._registry.versions(self._subject)
+        schemas = self._versions = self._registry.versions(self._subject)
         if schemas and not used:
             used = self._readable(schemas[-1:], [(0,)])
         versions = self._readable(schemas, list(dict.fromkeys(writer.record for writer in used)))
@@ -95,6 +97,12 @@ class Subjects:
         content = (schema.text, *schema.references.values())
         key = (content, message if schema.type == "PROTOBUF" else ())
         if key not in self._writers:
-            writer = registered_writer(schema, message)
+            writer = registered_writer(schema, message, partial(self._versions_with, schema))
             self._writers[key] = self._writers.setdefault((content, writer.record), writer)
         return self._writers[key]
+
+    def _versions_with(self, schema: RegisteredSchema) -> Sequence[RegisteredSchema]:
+        """Return the versions of the topic's subject. They are fetched again if they lack a schema."""
+        if all(version.id != schema.id for version in self._versions):
+            self._versions = self._registry.versions(self._subject)
+        return self._versions

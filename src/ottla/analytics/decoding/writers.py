@@ -51,10 +51,15 @@ class Writer(Struct, frozen=True, eq=False, kw_only=True):
 SCHEMALESS: Final = Writer(type=UNKNOWN, format="JSON", parse=parse_json)
 
 
-def registered_writer(schema: RegisteredSchema, message: Message | str) -> Writer:
-    """Return the writer of a schema, and of a Protobuf message by position or full name. Raises ``ValueError``."""
+def registered_writer(
+    schema: RegisteredSchema, message: Message | str, versions: Callable[[], Sequence[RegisteredSchema]]
+) -> Writer:
+    """Return the writer of a schema, and of a Protobuf message by position or full name. Raises ``ValueError``.
+
+    ``versions`` is that of ``named_records``.
+    """
     if schema.type == "AVRO":
-        writer = _avro_writer(schema)
+        writer = _avro_writer(schema, versions)
     elif schema.type == "PROTOBUF":
         writer = _protobuf_writer(schema, message)
     else:
@@ -70,12 +75,12 @@ def envelope_writer(schema: bytes) -> Writer:
     return SCHEMALESS if document is None else _json_writer(from_envelope_schema(document))
 
 
-def _avro_writer(schema: RegisteredSchema) -> Writer:
+def _avro_writer(schema: RegisteredSchema, versions: Callable[[], Sequence[RegisteredSchema]]) -> Writer:
+    from ottla.formats.avro import named_records
     from ottla.formats.avro_schema import all_types, is_bare_bytes, parse_avro
     from ottla.formats.types.avro import from_avro
     from ottla.formats.values.avro_decoding import avro_decoder
     from ottla.formats.values.avro_layout import fastavro_schema
-    from ottla.formats.values.avro_unions import indistinguishable_records
 
     root = parse_avro(schema.text, list(schema.references.values()), check_names=False)
     aliases = {}
@@ -88,7 +93,7 @@ def _avro_writer(schema: RegisteredSchema) -> Writer:
         for field in part.fields:
             aliases[str(part.properties.get("connect.name", part.name)), field.name] = field.aliases
     data_type = _with_aliases(from_avro(root, Expansion(DEPTH_MAX), connect=True), aliases)
-    parse = avro_decoder(fastavro_schema(root), whole=True, named=indistinguishable_records(root), clamp=True)
+    parse = avro_decoder(fastavro_schema(root), whole=True, named=named_records(schema, root, versions), clamp=True)
     return Writer(
         type=data_type,
         format="Avro",

@@ -77,11 +77,6 @@ class RegistryConverter(Converter):
         self._part: Part = "key" if is_key else "value"
         self._schemas = SchemaCache(lambda: self._registry)
         self._length_prefixed_bytes = length_prefixed_bytes
-        self._compile_reader = with_bytes_form(
-            with_read_rules(partial(typed_reader, name_records=True)),
-            length_prefixed=length_prefixed_bytes,
-            setting=f"{self._part}.converter.{LENGTH_PREFIXED_BYTES.name}=true",
-        )
         self._readers = lru_cache(CACHE_SIZE)(self._readers_of)
         self._writer = lru_cache(CACHE_SIZE)(self._compile_writer)
 
@@ -127,7 +122,14 @@ class RegistryConverter(Converter):
 
     def _readers_of(self, topic: str) -> SchemaReaders[tuple[Any, DataType]]:
         subject = topic_subject(topic, self._part)
-        return SchemaReaders(lambda name: self._schemas.load(name, subject), self._compile_reader, self.kind)
+        compile_reader = with_bytes_form(
+            with_read_rules(
+                partial(typed_reader, name_records=True, versions=lambda: self._registry.versions(subject))
+            ),
+            length_prefixed=self._length_prefixed_bytes,
+            setting=f"{self._part}.converter.{LENGTH_PREFIXED_BYTES.name}=true",
+        )
+        return SchemaReaders(lambda name: self._schemas.load(name, subject), compile_reader, self.kind)
 
     def _compile_writer(self, topic: str, schema: DataType) -> Callable[[Any], bytes | None]:
         schema, convert = self.prepare(schema)

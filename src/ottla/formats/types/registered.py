@@ -2,7 +2,7 @@
 # ruff: noqa: PLC0415
 
 import json
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from msgspec.structs import replace
@@ -107,14 +107,23 @@ def schema_type(
 
 
 def typed_reader(
-    schema: RegisteredSchema, message: tuple[int, ...], *, name_records: bool = False
+    schema: RegisteredSchema,
+    message: tuple[int, ...],
+    *,
+    name_records: bool = False,
+    versions: Callable[[], Sequence[RegisteredSchema]] = tuple,
 ) -> Callable[[bytes], tuple[Any, DataType]]:
     """Return the function that decodes a payload into a value of its schema's type, and returns both.
 
-    ``name_records`` is that of ``avro_reader``.
+    ``name_records`` and ``versions`` are those of ``avro_reader``.
     """
     data_type = schema_type(schema.type, schema.text, schema.references, message)
-    decode = reader_of(schema, message, for_json=name_records and schema.type == "AVRO")
+    if schema.type == "AVRO":
+        from ottla.formats.avro import avro_reader
+
+        decode = avro_reader(schema, name_records=name_records, versions=versions)
+    else:
+        decode = reader_of(schema, message)
     convert = _value_reader(schema.type, data_type)
     return lambda payload: (convert(decode(payload)), data_type)
 

@@ -20,7 +20,7 @@ The source consists of templates and generated names. Whatever comes from the sc
 """
 
 import struct
-from collections.abc import Callable, Collection
+from collections.abc import Callable
 from copy import deepcopy
 from datetime import UTC, datetime, timedelta
 from functools import cache
@@ -32,7 +32,7 @@ from typing import Any, Final
 import fastavro
 
 from ottla.formats.values.avro_numbers import clamp_open_end
-from ottla.formats.values.avro_unions import with_record_names
+from ottla.formats.values.avro_record_names import RecordNames, with_record_names
 
 _VALUES_MAX: Final = 500
 _DEPTH_MAX: Final = 20
@@ -92,11 +92,11 @@ class _Unsupported(Exception):
 
 
 def avro_decoder(
-    parsed: Any, *, whole: bool = False, named: Collection[str] = (), clamp: bool = False
+    parsed: Any, *, whole: bool = False, named: RecordNames | None = None, clamp: bool = False
 ) -> Callable[[bytes], Any]:
     """Return the function that decodes a value of a schema that ``fastavro`` has parsed. Raises what that raises.
 
-    With ``whole``, bytes after the value are a ``ValueError``. In unions, the ``named`` records are ``{name: record}``.
+    With ``whole``, bytes after the value are a ``ValueError``. In unions, the ``named`` records have their names.
     With ``clamp``, dates and timestamps are read after ``clamp_open_end``.
     """
     clamping = cache(lambda: _with_clamped_times(parsed))

@@ -1,9 +1,9 @@
 """Which record of a union a value is. A wrong guess would store one kind of event as another, so nothing is guessed."""
 
 from collections.abc import Collection, Sequence
-from typing import Any, Final
+from typing import Final
 
-from ottla.formats.avro_schema import AvroSchema, all_types
+from ottla.formats.avro_schema import AvroSchema
 
 RECORDS: Final = ("record", "error")
 
@@ -33,27 +33,3 @@ def only_match(matches: Sequence[AvroSchema], fields: Collection[str], naming: s
         return complete[0]
     names = [record.name for record in complete or records]
     raise ValueError(f"ambiguous: the value matches {' and '.join(names)}; name the record: {naming % names[0]}")
-
-
-def indistinguishable_records(schema: AvroSchema) -> frozenset[str]:
-    """Return the names of the records that share a union with another record of the same fields."""
-    names: set[str] = set()
-    for union in all_types(schema):
-        by_fields: dict[frozenset[Any], list[str]] = {}
-        for record in union.branches:
-            if record.kind in RECORDS:
-                fields = frozenset((field.name, field.schema.kind, field.schema.symbols) for field in record.fields)
-                by_fields.setdefault(fields, []).append(record.name)
-        names.update(name for group in by_fields.values() if len(group) > 1 for name in group)
-    return frozenset(names)
-
-
-def with_record_names(value: Any, names: Collection[str]) -> Any:
-    """Return a value that ``fastavro`` read with ``return_record_name``: records of ``names`` as ``{name: record}``,
-    like Avro's JSON encoding, and the others without a name."""
-    if isinstance(value, tuple):
-        name, record = value[0], with_record_names(value[1], names)
-        return {name: record} if name in names else record
-    if isinstance(value, dict):
-        return {key: with_record_names(item, names) for key, item in value.items()}
-    return [with_record_names(item, names) for item in value] if isinstance(value, list) else value

@@ -19,6 +19,8 @@ from ottla.connect.api import ConfigError, Converter, Default, PermanentError, S
 from ottla.connect.connectors.files.sink import FileSink
 from ottla.connect.transforms.parts import field_type
 from ottla.formats import AvroSerializer, RegistryClient
+from ottla.formats.avro import declared_avro
+from ottla.formats.framing import frame
 from ottla.formats.proto.known import FOLDER
 from ottla.formats.registry_client import RegistryClientError
 from ottla.formats.types.model import DataType, array_of, map_of, struct_of
@@ -276,3 +278,66 @@ def test_change_events_stay_compatible_when_columns_become_required(
     with pytest.raises(PermanentError, match=f"ottla schema config {topic}-value --set NONE") as raised:
         round_trip({"id": 1, "a": 5}, a=DataType("int32"))
     assert str(raised.value).startswith("the column a of shop.t has changed from STRING to INTEGER, ")
+
+
+def event(name: str, *optional: str, **attributes: Any) -> dict[str, Any]:
+    fields = [{"name": field, "type": "int", "default": 0} for field in optional]
+    return {"type": "record", "name": name, "fields": [{"name": "n", "type": "int"}, *fields], **attributes}
+
+
+@pytest.mark.parametrize(
+    ("versions", "expected"),
+    [
+        pytest.param(
+            [[event("A"), event("B", "x")]], [{"n": 1}, {"n": 1, "x": 0}], id="different fields need no names"
+        ),
+        pytest.param(
+            [[event("A"), event("B")], [event("A"), event("B", "x")], [event("A", "y"), event("B", "x")]],
+            [{"A": {"n": 1, "y": 0}}, {"B": {"n": 1, "x": 0}}],
+            id="the fields diverge",
+        ),
+        pytest.param(
+            [[event("A"), event("B")], [event("A"), event("B"), event("C")]],
+            [{"A": {"n": 1}}, {"B": {"n": 1}}, {"C": {"n": 1}}],
+            id="a record joins named ones",
+        ),
+        pytest.param(
+            [[event("A"), event("B", "x")], [event("A"), event("B", "x"), event("C")]],
+            [{"n": 1}, {"n": 1, "x": 0}, {"C": {"n": 1}}],
+            id="a new record has the fields of an old one",
+        ),
+        pytest.param(
+            [event("A"), [event("A"), event("B")]], [{"n": 1}, {"B": {"n": 1}}], id="a record becomes a union"
+        ),
+        pytest.param(
+            [[event("A"), event("B", "x")], [event("A", "x"), event("B", "x")]],
+            [{"_type": "A", "n": 1, "x": 0}, {"_type": "B", "n": 1, "x": 0}],
+            id="the fields become the same",
+        ),
+        pytest.param(
+            [[event("A"), event("B", "x")], [event("A", "x"), event("B", "x", "y")]],
+            [{"_type": "A", "n": 1, "x": 0}, {"n": 1, "x": 0, "y": 0}],
+            id="a record gets the former fields of another",
+        ),
+        pytest.param(
+            [[event("A"), event("B", "_type")], [event("A", "_type"), event("B", "_type")]],
+            [{"_type_": "A", "n": 1, "_type": 0}, {"_type_": "B", "n": 1, "_type": 0}],
+            id="a field is named _type",
+        ),
+        pytest.param(
+            [[event("A"), event("B")], [event("A"), event("C", "x", aliases=["B"])]],
+            [{"A": {"n": 1}}, {"C": {"n": 1, "x": 0}}],
+            id="a record is renamed",
+        ),
+    ],
+)
+def test_a_record_of_a_union_keeps_its_shape_in_later_versions(
+    url: str, versions: list[Any], expected: list[Any]
+) -> None:
+    topic = names.unique("events")
+    registry = RegistryClient(url)
+    ids = [registry.register(f"{topic}-value", json.dumps(version), "AVRO") for version in versions]
+    avro = converter(url, "AvroConverter")
+    encode = declared_avro(json.dumps(versions[-1]), {}).encode
+    records = [frame(ids[-1], encode((branch["name"], {"n": 1}))) for branch in versions[-1]]
+    assert [avro.from_bytes(topic, record)[0] for record in records] == expected
