@@ -427,7 +427,11 @@ def test_records_keep_their_schemas_in_a_registry_that_uses_their_ids(
     money = 'syntax = "proto3"; message Money { %s cents = 1; }'
     order = 'syntax = "proto3"; import "money.proto"; message Other {} message Order { Money price = 1; }'
     other = ("-c", "kafkastore.topic=other-schemas", "-c", "schema.registry.group.id=other")
-    extensions = {"ottla.key.index": "true", "confluent.value.schema.validation": "true"}
+    extensions = {
+        "ottla.key.index": "true",
+        "confluent.value.schema.validation": "true",
+        "ottla.schema.validation": "payload",
+    }
     with (
         serving("registry", ottla.bootstrap, tmp_path, "--port", str(registry_port)) as old,
         serving("registry", ottla.bootstrap, tmp_path, *other) as new,

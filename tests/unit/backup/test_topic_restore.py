@@ -135,6 +135,14 @@ def test_settings_follow_the_source_for_records_and_the_cluster_for_replicas() -
     assert "min.insync.replicas=2" in notice
 
 
+def test_payload_validation_follows_the_setting_that_it_needs() -> None:
+    """If a cluster refuses any setting, the restore offers them one by one."""
+    mode, switch = "ottla.schema.validation", "confluent.value.schema.validation"
+    source = topic("orders", configs={mode: "payload", switch: "true"})
+    settings, _ = source_settings(source, inherited={}, own={}, replicas=1)
+    assert list(settings) == [switch, mode]
+
+
 @pytest.mark.parametrize(
     ("current", "stored", "restored", "is_source", "expected"),
     [

@@ -13,6 +13,7 @@ from ottla.metadata.controller.configs import MIN_ISR
 
 _INT_MAX: Final = str(2**31 - 1)
 _LONG_MAX: Final = str(2**63 - 1)
+_VALIDATION_MODE: Final = "ottla.schema.validation"
 WHILE_RESTORING: Final = {
     "cleanup.policy": "delete",
     "retention.ms": "-1",
@@ -25,6 +26,7 @@ WHILE_RESTORING: Final = {
     "message.timestamp.difference.max.ms": _LONG_MAX,
     "confluent.key.schema.validation": "false",
     "confluent.value.schema.validation": "false",
+    _VALIDATION_MODE: "id",
 }
 """With these, a topic takes each record as it is, and removes none. Its records may be older than its rules."""
 KEY_INDEX: Final = "ottla.key.index"
@@ -49,6 +51,9 @@ def source_settings(
         if value is not None and value != inherited.get(name, None if name in own else _DEFAULTS.get(name)):
             settings[name] = value
     settings |= {name: value for name, value in topic.configs.items() if name not in THROTTLED_REPLICAS}
+    if _VALIDATION_MODE in settings:
+        # Last, because settings may be offered one by one, and a cluster refuses this one while validation is off.
+        settings[_VALIDATION_MODE] = settings.pop(_VALIDATION_MODE)
     if int(settings.get(MIN_ISR, 1)) <= replicas:
         return settings, []
     notice = f"{MIN_ISR}={settings.pop(MIN_ISR)} of {topic.name} is not restored: the replication factor is {replicas}"
