@@ -174,6 +174,20 @@ def test_a_wrong_annotation_costs_no_job_and_a_malformed_job_is_rejected(queue: 
             queue.wait_for("begun", word)
 
 
+@pytest.mark.parametrize("options", [[], ["--processes=1"]], ids=["threads", "processes"])
+def test_the_tombstone_of_an_erasure_is_no_job(ottla: Ottla, queue: Queue, options: list[str]) -> None:
+    topic = f"dlq.{queue.topic}"
+    with Producer(ottla.bootstrap) as producer:
+        producer.send(queue.topic, None, key=b"ann", headers={"ottla.erased": b"true"})
+    queue.send("1", "2", "3")
+    with queue.worker("handlers:counting", f"--dead-letter-topic={topic}", *options):
+        queue.wait_for("begun", "3")
+        wait_until(lambda: queue.lag() == 0, seconds=60, what="the acknowledgements")
+    assert sorted(queue.text("begun").split()) == ["1", "2", "3"]
+    with Admin(ottla.bootstrap) as admin:
+        assert admin.list_dead_letters(topic=topic) == []
+
+
 def test_a_child_that_hangs_is_killed_at_the_time_limit(queue: Queue) -> None:
     queue.send("hang", "next")
     with queue.worker("handlers:blocking", "--processes=1", "--time-limit=500ms"):

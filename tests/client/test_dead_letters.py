@@ -38,6 +38,7 @@ from ottla.client._share.ledger import AckType
 
 Run = Callable[[Awaitable[Any]], Any]
 Handler = Callable[[ShareRecord], Awaitable[None]]
+INDEXED = {"ottla.key.index": "true"}
 NOISE = Random(seeds.seed()).randbytes(5000)
 
 
@@ -344,6 +345,119 @@ def test_a_redrive_reaches_only_its_own_group(bootstrap: str, run: Run) -> None:
             assert len(await admin.list_dead_letters(audit.group)) == 3
         assert calls == {(name, b"%d" % n): count for name, count in (("mail", 2), ("audit", 1)) for n in range(3)}
         assert len(await stored(bootstrap, mail.topic)) == 3
+
+    run(main())
+
+
+async def keyed_queue(admin: Admin, queue: WorkQueue, config: dict[str, str], keys: list[bytes]) -> None:
+    """Give the queue a topic with these settings, and a job for each key."""
+    queue.topic = (await admin.create_topic(f"keyed-{queue.topic}", partitions=1, config=config)).name
+    async with Producer(queue.bootstrap) as producer:
+        for key in keys:
+            await producer.send(queue.topic, b"1", key=key)
+
+
+@pytest.mark.usefixtures("ottla_only")
+@pytest.mark.parametrize("config", [INDEXED, {"cleanup.policy": "compact"}], ids=["indexed", "compacted"])
+def test_a_redrive_does_not_rewrite_the_history_of_a_key(bootstrap: str, run: Run, config: dict[str, str]) -> None:
+    queue = WorkQueue(bootstrap)
+    keys: list[bytes | None] = []
+
+    async def handle(job: ShareRecord) -> None:
+        keys.append(job.key)
+        if len(keys) == 1:
+            await reject(job)
+
+    async def main() -> None:
+        async with Admin(bootstrap) as admin:
+            await keyed_queue(admin, queue, config, [b"bob"])
+            async with working(queue, handle, dead_letter_topic=f"dlq.{queue.topic}"):
+                await waiting(admin, queue.group, 1)
+                forced = await admin.redrive_dead_letters(queue.group, to="source", dry_run=True)
+                assert (await admin.redrive_dead_letters(queue.group)).count == 1
+                await until(lambda: keys == [b"bob", b"bob"])
+        assert len(await stored(bootstrap, queue.topic)) == 1
+        assert ("ottla.key.index" in str(forced.skipped)) == (config == INDEXED)
+
+    run(main())
+
+
+def test_a_topic_whose_settings_are_hidden_may_be_an_event_store(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap, [1])
+    acls = [Acl("topic", queue.topic, "User:*", "all"), Acl("topic", queue.topic, "User:*", "describe_configs", "deny")]
+
+    async def main() -> None:
+        async with Admin(bootstrap) as admin:
+            async with working(queue, reject, dead_letter_topic=f"dlq.{queue.topic}"):
+                await waiting(admin, queue.group, 1)
+            await admin.create_acls(acls)
+            while len(await admin.describe_acls(AclFilter("topic", queue.topic))) != len(acls):
+                await asyncio.sleep(0.02)
+            (target,) = (await admin.redrive_dead_letters(queue.group, dry_run=True)).sent
+        assert target.startswith("_ottla_retry_")
+
+    run(main())
+
+
+@pytest.mark.usefixtures("ottla_only")
+def test_an_event_is_not_redriven_without_a_worker_for_its_retry(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap)
+
+    async def main() -> None:
+        async with Admin(bootstrap) as admin:
+            await keyed_queue(admin, queue, INDEXED, [])
+            async with working(queue, reject, dead_letter_topic=f"dlq.{queue.topic}"):
+                await queue.drained()
+            async with Producer(bootstrap) as producer, queue.consumer(acknowledgement_mode="explicit") as consumer:
+                await producer.send(queue.topic, b"1", key=b"bob")
+                consumer.acknowledge((await take(consumer, 1))[0], "reject")
+                await consumer.commit()
+            await waiting(admin, queue.group, 1)
+            result = await admin.redrive_dead_letters(queue.group)
+        assert result.count == 0
+        assert "ottla.key.index" in str(result.skipped)
+
+    run(main())
+
+
+@pytest.mark.usefixtures("ottla_only")
+def test_an_erased_event_is_not_redriven_but_an_expired_one_is(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap)
+
+    async def main() -> None:
+        async with Admin(bootstrap) as admin:
+            await keyed_queue(admin, queue, INDEXED, [b"expired", b"ann", b"bob"])
+            async with working(queue, reject, dead_letter_topic=f"dlq.{queue.topic}"):
+                ids = {letter.key: letter.id for letter in await waiting(admin, queue.group, 3)}
+            await admin.erase_key(queue.topic, b"ann")
+            await admin.delete_records({TopicPartition(queue.topic, 0): 1})
+            result = await admin.redrive_dead_letters(queue.group)
+        assert (result.count, list(result.skipped)) == (2, [ids[b"ann"]])
+        assert "erased" in result.skipped[ids[b"ann"]]
+
+    run(main())
+
+
+@pytest.mark.usefixtures("ottla_only")
+def test_the_dead_letter_of_an_erasure_lacks_the_key_and_can_be_redriven(bootstrap: str, run: Run) -> None:
+    queue = WorkQueue(bootstrap)
+    seen: list[tuple[bytes | None, bytes | None]] = []
+
+    async def handle(job: ShareRecord) -> None:
+        seen.append((job.key, job.value))
+        if len(seen) == 1:
+            await reject(job)
+
+    async def main() -> None:
+        async with Admin(bootstrap) as admin:
+            await keyed_queue(admin, queue, INDEXED, [])
+            await admin.erase_key(queue.topic, b"ann")
+            topic = f"dlq.{queue.topic}"
+            async with working(queue, handle, dead_letter_topic=topic):
+                await waiting(admin, queue.group, 1)
+                assert [record.key for record in await stored(bootstrap, topic)] == [None]
+                assert (await admin.redrive_dead_letters(queue.group)).count == 1
+                await until(lambda: seen == [(b"ann", None)] * 2)
 
     run(main())
 

@@ -44,7 +44,7 @@ _MODULES: Final = {
     "ottla.client._producer.partitioner": ("PartitionerName", "partition_function", "partitions_for_keys"),
     "ottla.client._security.oidc": ("ClientCredentials",),
     "ottla.client._security.sasl": ("Credentials", "Sasl"),
-    "ottla.client._share.failures": ("DependencyError", "TypeMismatch", "may_be_from_dependency"),
+    "ottla.client._share.failures": ("DependencyError", "NotAJob", "TypeMismatch", "may_be_from_dependency"),
     "ottla.client.sync._portal": ("Portal",),
     "ottla.client.sync._unwrap": ("unwrapped",),
 }
@@ -83,7 +83,7 @@ if TYPE_CHECKING:
     from ottla.client._producer.partitioner import PartitionerName, partition_function, partitions_for_keys
     from ottla.client._security.oidc import ClientCredentials
     from ottla.client._security.sasl import Credentials, Sasl
-    from ottla.client._share.failures import DependencyError, TypeMismatch, may_be_from_dependency
+    from ottla.client._share.failures import DependencyError, NotAJob, TypeMismatch, may_be_from_dependency
     from ottla.client.sync._portal import Portal
     from ottla.client.sync._unwrap import unwrapped
 else:

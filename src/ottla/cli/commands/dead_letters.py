@@ -133,8 +133,9 @@ def list_letters(
     type=click.Choice(["auto", "source", "retry"]),
     default="auto",
     show_default=True,
-    help="source: the job's own topic, from which every group gets it. retry: this group's retry topic, which only "
-    "ShareConsumer.run and `ottla work` read. auto: retry if other groups read the topic, and otherwise source.",
+    help="source: the job's own topic, from which every group gets it; refused if it has a key index. retry: this "
+    "group's retry topic, which only ShareConsumer.run and `ottla work` read. auto: retry if the topic has other "
+    "groups, a key index or compaction, and otherwise source.",
 )
 @dry_run_option
 @yes_option

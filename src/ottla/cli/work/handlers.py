@@ -20,9 +20,10 @@ from ottla.cli.records.schema_values import registry_client
 from ottla.cli.user_modules import import_source, split_target
 from ottla.cli.work.decoding import Decoder
 from ottla.client import ConsumerRecord, ShareRecord
-from ottla.client._internal import DependencyError
+from ottla.client._internal import DependencyError, NotAJob
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
 from ottla.formats.registry_client import RegistryClientError
+from ottla.wire.conditions import is_erasure
 
 
 class HandlerSource(Struct, frozen=True, kw_only=True):
@@ -44,13 +45,16 @@ class Handler:
         key_kind: Any = bytes
         value_kind = annotation
         if self._takes_record:
-            key_kind, value_kind = get_args(annotation) or (bytes, bytes)
+            key_kind, value_kind = get_args(annotation) or (bytes, bytes | None)
         # Most keys are not JSON, which is how a value of any type is read.
         self._keys = Decoder("key", bytes if key_kind is Any else key_kind, schemas)
         self._values = Decoder("value", value_kind, schemas)
 
     def call(self, record: ShareRecord) -> Any:
-        """Call the function, and return its result. Raises ``TypeMismatch`` for a job that does not fit its type."""
+        """Call the function, and return its result.
+
+        Raises ``TypeMismatch`` for a job that does not fit its type, and ``NotAJob`` for an erasure that does not.
+        """
         while True:
             try:
                 argument = self._argument(record)
@@ -70,11 +74,13 @@ class Handler:
         await self._function(argument)
 
     def _argument(self, record: ShareRecord) -> Any:
+        if record.value is None and not self._values.allows_null:
+            if is_erasure(record.value, record.headers):
+                raise NotAJob("the record is the tombstone of an erasure")
+            raise self._values.mismatch("it is null")
         if self._takes_record:
             key = _decoded(self._keys, record, record.key)
             return replace(record, key=key, value=_decoded(self._values, record, record.value))
-        if record.value is None and not self._values.allows_null:
-            raise self._values.mismatch("it is null")
         return _decoded(self._values, record, record.value)
 
 

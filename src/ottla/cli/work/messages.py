@@ -12,7 +12,7 @@ from typing import Final, Self
 from msgspec import Struct
 
 from ottla.client import RejectRecord
-from ottla.client._internal import DependencyError, TypeMismatch, may_be_from_dependency
+from ottla.client._internal import DependencyError, NotAJob, TypeMismatch, may_be_from_dependency
 
 LENGTH: Final = struct.Struct(">Q")
 
@@ -53,7 +53,7 @@ class Raised(Struct, frozen=True, kw_only=True):
 
 
 def _base_of(error: BaseException) -> type[Exception]:
-    for base in (TypeMismatch, RejectRecord, DependencyError):
+    for base in (TypeMismatch, RejectRecord, DependencyError, NotAJob):
         if isinstance(error, base):
             return base
     return OSError if may_be_from_dependency(error) else Exception

@@ -467,7 +467,8 @@ class Admin:
         """Send the jobs of all waiting dead letters again, or of those with these ``ids``. After an error, call again.
 
         ``to="source"`` sends a job to its own topic. ``"retry"`` sends it to the group's retry topic, which only
-        ``ShareConsumer.run`` reads. ``"auto"`` chooses that if another group reads the job's topic.
+        ``ShareConsumer.run`` reads. ``"auto"`` chooses that if another group reads the job's topic, or it is compacted
+        or has a key index. A topic with a key index never gets a job.
         """
         from ottla.client._dead_letters.redrive import redrive
 

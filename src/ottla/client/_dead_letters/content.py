@@ -10,6 +10,7 @@ from typing import Final, NamedTuple
 from ottla.client._consumer.decode import ConsumerRecord, DeserializationError
 from ottla.client._share.records import RejectRecord
 from ottla.model import TopicPartition
+from ottla.wire.conditions import is_erasure
 from ottla.wire.dead_letters import COPY_OMITTED, HEADER_PREFIX, Header, context_headers, with_context
 
 TIMESTAMP: Final = f"{HEADER_PREFIX}timestamp"
@@ -48,6 +49,10 @@ def contents(
     brief = [*context, *_exception_headers(error, is_brief=True)]
     if not has_copy:
         return [Content(None, None, full), Content(None, None, brief)]
+    if is_erasure(job.value, job.headers):
+        # A copy would keep the erased key for ever.
+        omitted = (COPY_OMITTED, b"The record is the tombstone of an erasure.")
+        return [Content(None, None, [*full, omitted]), Content(None, None, [*brief, omitted])]
     omitted = (COPY_OMITTED, b"The dead-letter topic has refused the record.")
     return [
         Content(job.key, job.value, with_context(job.headers, full)),

@@ -173,7 +173,7 @@ class _Run:
         by_target: dict[Target, list[Waiting]] = {}
         letters = await self._reader.with_jobs([waiting.letter for waiting in page])
         for letter, waiting in zip(letters, page, strict=True):
-            target = targets.target(letter)
+            target = await targets.target(letter)
             if isinstance(target, str):
                 self._skip(letter.id, target)
             else:

@@ -204,6 +204,7 @@ class ShareConsumer(Generic[KeyT, ValueT]):
         If the handler returns, the job is accepted. ``RejectRecord`` gives it up. After any other exception it is
         retried, without occupying a slot: the backoff doubles from ``retry_backoff_ms`` to ``retry_backoff_max_ms``.
         A job that is given up is logged, and written to ``dead_letter_topic`` with its error.
+        The handler also gets the tombstone of an erased key, with the value ``None``. Its dead letter lacks the key.
 
         A job has as many attempts as the group's ``share.delivery.count.limit``, five by default. A failure counts
         only if other jobs succeed meanwhile. While all jobs fail, the worker backs off and probes. If you set

@@ -11,6 +11,10 @@ class TypeMismatch(RejectRecord):
     """A job does not fit the handler's type. It is rejected only if other jobs do, because the type may be wrong."""
 
 
+class NotAJob(Exception):
+    """A record is not meant for the handler. It is accepted, and tells nothing about other jobs."""
+
+
 class DependencyError(Exception):
     """A job could not be tried, because something else is unavailable. That spends no attempt, whatever others do."""
 

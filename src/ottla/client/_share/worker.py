@@ -21,7 +21,7 @@ from ottla.client._share.dead_letters import DeadLetters
 from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
 from ottla.client._share.evidence import Blame
-from ottla.client._share.failures import DependencyError, Failure, TypeMismatch, involves_io
+from ottla.client._share.failures import DependencyError, Failure, NotAJob, TypeMismatch, involves_io
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.jobs import Job, Limits, Origin
 from ottla.client._share.ledger import AckType, Lock
@@ -265,6 +265,9 @@ class Worker:
         elif is_interrupted:
             self._log.interrupted(job)
             self._schedule.interrupted(job, self._loop.time())
+        elif isinstance(error, NotAJob):
+            self._fetcher.acknowledge(job.lock, AckType.ACCEPT)
+            self._remove(job)
         elif isinstance(error, TypeMismatch):
             self._failed(job, error, Blame.TYPE)
         elif isinstance(error, RejectRecord):

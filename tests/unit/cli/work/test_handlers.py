@@ -134,6 +134,7 @@ def test_other_values(annotation: Any, value: bytes | None, expected: object) ->
         (Fine, b"\xff", "malformed"),
         (Fine, b"", "truncated"),
         (Fine, None, "it is null"),
+        (ShareRecord[str, Fine], None, "it is null"),
         (Fine, THREE_DAYS["avro"][:-1], "not a valid Fine"),
         (Fine, THREE_DAYS["protobuf"][:-1], "not a valid Fine"),
         (Fine | Loan, THREE_DAYS["avro"], "'type' is missing"),
@@ -148,6 +149,17 @@ def test_a_job_that_does_not_fit_is_rejected(annotation: Any, value: bytes | Non
     with pytest.raises(RejectRecord) as rejected:
         handler(annotation).call(record(value))
     assert reason in str(rejected.value)
+
+
+def test_an_erasure_reaches_only_a_handler_that_allows_none() -> None:
+    tombstone = record(None, key=b"ann", headers=(("ottla.erased", b"true"),))
+    assert handler(Fine | None).call(tombstone) is None
+    assert handler(ShareRecord[str, Fine | None]).call(tombstone).key == "ann"
+    assert handler(ShareRecord).call(tombstone) == tombstone
+    for annotation in (Fine, bytes, ShareRecord[str, Fine]):
+        with pytest.raises(Exception, match="erasure") as skipped:
+            handler(annotation).call(tombstone)
+        assert not isinstance(skipped.value, RejectRecord)
 
 
 async def test_a_job_is_not_rejected_for_want_of_a_registry(monkeypatch: pytest.MonkeyPatch) -> None:
