@@ -172,7 +172,7 @@ function Redrive({ group, ids, onDone }: Selection) {
         label="Send to"
         name="to"
         options={TARGETS}
-        hint="Automatic takes the retry topic if other groups read the job's topic. Only Ottla's workers read a retry topic."
+        hint="Automatic takes the retry topic if other groups read the job's topic, or if that is indexed or compacted. Only Ottla's workers read a retry topic."
       />
     </Action>
   );
