@@ -6,7 +6,6 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
-import pydantic
 import pytest
 
 from harness.memory_registry import MemoryRegistry
@@ -28,11 +27,6 @@ class Order:
 class Refund:
     item: str
     amount: int
-
-
-class Gift(pydantic.BaseModel):
-    item: str
-    amount: int = 1
 
 
 @pytest.fixture
@@ -62,16 +56,17 @@ def test_values_pass_through_a_repartition_and_a_store_without_touching_the_subj
 
 @pytest.mark.parametrize("form", [Avro, JsonSchema])
 def test_the_classes_of_a_union_pass_through_a_repartition_and_a_store(registry: Any, form: Callable[..., Any]) -> None:
+    gift = pytest.importorskip("pydantic").create_model("Gift", item=(str, ...), amount=(int, 1))
     app = App("shop", "127.0.0.1:1")
-    events = app.stream("events", value=form(Order | Refund | Gift, registry=registry))
+    events = app.stream("events", value=form(Order | Refund | gift, registry=registry))
     grouped = events.group_by(lambda event: event.item, key=str, name="items")
     grouped.reduce(lambda first, _: first, name="firsts").to_stream().to("firsts")
     driver = TestDriver(app)
-    firsts = [Order("tea", 1), Refund("rice", 1), Gift(item="salt")]
+    firsts = [Order("tea", 1), Refund("rice", 1), gift(item="salt")]
     for event in (*firsts, Order("rice", 2), Order("salt", 2)):
         driver.send("events", event)
         driver.restart()
-    read = SchemaDeserializer(registry, Order | Refund | Gift)
+    read = SchemaDeserializer(registry, Order | Refund | gift)
     assert [read(value) for _, value in driver.read("firsts")] == [*firsts, *firsts[1:]]
 
 

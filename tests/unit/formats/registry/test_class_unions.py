@@ -4,7 +4,6 @@ from dataclasses import dataclass
 from datetime import UTC, datetime
 from typing import Annotated, Any, Literal
 
-import pydantic
 import pytest
 from msgspec import Struct
 
@@ -12,6 +11,7 @@ from harness.memory_registry import MemoryRegistry
 from ottla.client import upgrade_from
 from ottla.formats import AvroSerializer, JsonSerializer, ProtobufSerializer, SchemaDeserializer
 
+pydantic = pytest.importorskip("pydantic")
 pytestmark = pytest.mark.parametrize("serializer", [AvroSerializer, JsonSerializer])
 AT = datetime(2026, 1, 2, 3, 4, 5, tzinfo=UTC)
 
