@@ -25,7 +25,8 @@ class Stage(IntEnum):
     GROUP_OFFSETS = 0
     CONNECTOR_OFFSETS = 1
     DATA = 2
-    DEFINITIONS = 3
+    DELAYED_JOBS = 3
+    DEFINITIONS = 4
 
 
 def in_stages(topics: Topics, settings: Mapping[str, TopicSettings]) -> list[Topics]:
@@ -43,7 +44,7 @@ def stage_of(name: str, settings: TopicSettings) -> Stage:
         return Stage.DEFINITIONS
     if is_delay_topic(name):
         # After its target, so that no delivered job is restored without the record from which it was copied.
-        return Stage.DEFINITIONS
+        return Stage.DELAYED_JOBS
     if settings.is_compacted or settings.is_denied:
         if _OFFSETS.search(name):
             return Stage.CONNECTOR_OFFSETS
