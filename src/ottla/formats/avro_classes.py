@@ -48,7 +48,10 @@ def avro_schema_of(kind: Any, *, namespace: str = "") -> str:
     deriving = _Deriving()
     branches = [deriving.schema(_info(member, ""), f"/{member.__name__}") for member in untagged_classes(kind)]
     tree = branches or deriving.schema(_info(kind, ""), "")
-    if namespace and isinstance(tree, dict) and "name" in tree:
+    if namespace and branches:
+        # A record that an earlier branch contains is only named.
+        tree = [f"{namespace}.{one}" if isinstance(one, str) else one | {"namespace": namespace} for one in branches]
+    elif namespace and isinstance(tree, dict) and "name" in tree:
         tree["namespace"] = namespace
     schema = parse_avro(json.dumps(tree), check_names=False)
     for one in all_types(schema):
