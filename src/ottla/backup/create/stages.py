@@ -31,7 +31,8 @@ class Stage(IntEnum):
 
 def in_stages(topics: Topics, settings: Mapping[str, TopicSettings]) -> list[Topics]:
     stages = {name: stage_of(name, settings[name]) for name in topics}
-    return [{name: topic for name, topic in topics.items() if stages[name] is stage} for stage in Stage]
+    present = sorted(set(stages.values()))
+    return [{name: topic for name, topic in topics.items() if stages[name] is stage} for stage in present]
 
 
 def stage_of(name: str, settings: TopicSettings) -> Stage:
