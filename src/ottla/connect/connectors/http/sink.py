@@ -87,7 +87,8 @@ class HttpSinkConnector(SinkConnector):
         return "used" if any("${key}" in template for template in templates) else "ignored"
 
     def erasure_use(self, config: Values, topic: str) -> ErasureUse:
-        return "deletes" if config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete" else "none"
+        deletes = config[settings.BEHAVIOR_ON_NULL_VALUES] == "delete"
+        return "deletes" if deletes and "${key}" in config[settings.HTTP_API_URL] else "none"
 
     def open(self, config: Values, context: SinkContext) -> "HttpTask":
         return HttpTask(config, context)
