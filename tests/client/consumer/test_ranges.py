@@ -173,6 +173,10 @@ def test_a_topic_that_is_deleted_during_the_read(
             if is_recreated:
                 await admin.create_topic(partition.topic, partitions=1)
                 await send_singly(bootstrap, partition.topic, 6)
+            else:
+                # Apache Kafka's broker deletes the topic after the answer, but before it leads a later topic.
+                await admin.create_topic(f"{partition.topic}-later", partitions=1)
+                await send_singly(bootstrap, f"{partition.topic}-later", 1)
             with pytest.raises((TopicRecreatedError, UnknownTopicError), match="while it was read"):
                 await offsets_of(batches)
             if is_recreated:
