@@ -232,7 +232,7 @@ def test_the_pages_of_the_cluster(tab: ConsolePage, topic: str) -> None:
         "groups?q=nowhere": "Nothing matches.",
         "groups/nowhere": "group nowhere does not exist",
         "tiers": "No topic uses tiered storage",
-        "sql": "-c ottla.console.sql.url=URL",
+        "sql?tab=queries": "start the console with ottla.console.sql.url",
         "reassignments": "No reassignment is in progress.",
     }
     for fragment, text in pages.items():

@@ -147,7 +147,7 @@ def test_sql_is_completed_run_live_and_shown_in_the_lineage(tab: ConsolePage, bo
     wait_until(lambda: ask(f"{tab.url}/api/v1/topics?q=walks")["total"], seconds=60, what="a sample with the topic")
     tab.open("sql")
     editor = tab.page.get_by_role("textbox", name="SQL")
-    editor.fill("SELECT steps FROM walks;")
+    editor.fill("SELECT steps FROM walks EMIT CHANGES;")
     editor.press("Control+Enter")
     tab.shows("walks is a topic. Query it with FROM TOPIC 'walks'.")
     tab.click("walks")

@@ -367,6 +367,29 @@ def test_a_browser_logs_in_for_pages_and_websockets(platform: Platform) -> None:
         tab.shows("User:bob")
 
 
+def test_standard_sql_has_the_permissions_of_the_user(platform: Platform) -> None:
+    pytest.importorskip("duckdb")
+    from harness.browser import chromium, console_tab, expect
+
+    # The topics have Avro records, so an answer also needs the user's login at the registry.
+    cases = [
+        ("bob", 'SELECT amount * 1001 FROM "shop-orders" ORDER BY 1 DESC', "5005"),
+        ("bob", "SELECT salary FROM public.payroll", "this user can see no topic of that name"),
+        ("auditor", "SELECT salary FROM public.payroll", "TOPIC_AUTHORIZATION_FAILED"),
+        ("admin", "SELECT salary FROM public.payroll", "987654"),
+    ]
+    with chromium() as browser:
+        for name, statement, expected in cases:
+            login = {"username": name, "password": PASSWORDS[name]}
+            with console_tab(
+                browser, platform.urls["console"], http_credentials=login, ignore_https_errors=True
+            ) as tab:
+                tab.open("sql")
+                tab.page.get_by_role("textbox", name="SQL").fill(statement)
+                tab.act("sql.run")
+                expect(tab.page.locator("main")).to_contain_text(expected, timeout=120_000)
+
+
 def test_health_checks_cover_what_the_user_may_see(platform: Platform) -> None:
     def of_console(name: str) -> dict[str, str]:
         checks = platform.user(name).ask(platform.urls["console"], "/api/v1/health?deep=true").json["checks"]

@@ -12,6 +12,7 @@ from ottla.console.monitor.monitor import Monitor
 from ottla.console.records.proto_uploads import ProtoUploads
 from ottla.console.rest_client import RestClient
 from ottla.console.settings import CONNECT_URL, PREFIX, SQL_URL, ConsoleSettings
+from ottla.console.standard_sql.runner import StandardSql
 from ottla.formats.registry.config import configured_url, split_config
 from ottla.formats.registry_client import RegistryClient, configured_registry
 from ottla.monitoring.health import ServiceAccess
@@ -38,8 +39,10 @@ Service = Literal["registry", "connect", "sql"]
 class Backends:
     """Kafka, the schema registry, Connect and SQL. The property of a service that is not configured raises 404."""
 
-    def __init__(self, settings: ConsoleSettings) -> None:
+    def __init__(self, settings: ConsoleSettings, standard_sql: StandardSql) -> None:
+        """``standard_sql`` is shared by all users, and has no credentials of its own."""
         registry_settings, self.client_config = split_config(settings.clients)
+        self.answer_standard_sql = partial(standard_sql.answer, config=settings.clients)
         self.read_only = settings.read_only
         self.admin = Admin.from_config(self.client_config)
         self.proto_uploads = ProtoUploads()

@@ -9,6 +9,7 @@ from ottla.console.backends import Backends
 from ottla.console.routes.endpoint import write_error
 from ottla.console.routes.table import routes
 from ottla.console.settings import console_settings
+from ottla.console.standard_sql.runner import StandardSql
 from ottla.console.users import UserBackends
 from ottla.monitoring.platform import PlatformMetrics
 from ottla.services.http import application
@@ -24,10 +25,11 @@ class Console:
 
     def __init__(self, config: Mapping[str, Any], neighbours: Neighbours | None = None) -> None:
         settings = console_settings(config)
-        self._backends = Backends(settings)
+        standard_sql = StandardSql(settings)
+        self._backends = Backends(settings, standard_sql)
         authenticator = authenticator_for(settings.security, self._backends.client_config, "console")
         self._authenticator = authenticator
-        self._users = None if authenticator is None else UserBackends(settings, authenticator)
+        self._users = None if authenticator is None else UserBackends(settings, authenticator, standard_sql)
         self.metrics = PlatformMetrics(
             self._backends.client_config, neighbours or Neighbours(), is_read_only=settings.read_only
         )

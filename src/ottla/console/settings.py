@@ -13,6 +13,18 @@ PREFIX: Final = "ottla.console."
 READ_ONLY: Final = "ottla.console.read.only"
 CONNECT_URL: Final = "ottla.console.connect.url"
 SQL_URL: Final = "ottla.console.sql.url"
+QUERY_TIMEOUT: Final = "ottla.console.query.timeout.ms"
+QUERY_MEMORY: Final = "ottla.console.query.memory.bytes"
+QUERY_PROCESSES: Final = "ottla.console.query.processes"
+_KEYS: Final = (READ_ONLY, CONNECT_URL, SQL_URL, QUERY_TIMEOUT, QUERY_MEMORY, QUERY_PROCESSES)
+
+
+class QueryLimits(Struct, frozen=True, kw_only=True):
+    """The limits of standard SQL on topics. Time and memory are those of one statement."""
+
+    timeout_ms: int = 120_000
+    memory_bytes_max: int = 256 * 1024 * 1024
+    processes_max: int = 4
 
 
 class ConsoleSettings(Struct, frozen=True, kw_only=True):
@@ -23,6 +35,7 @@ class ConsoleSettings(Struct, frozen=True, kw_only=True):
     sql: Endpoint | None
     clients: dict[str, Any]
     security: SecuritySettings = SecuritySettings()
+    query_limits: QueryLimits = QueryLimits()
     warnings: tuple[str, ...] = ()
 
 
@@ -30,8 +43,8 @@ def console_settings(config: Mapping[str, Any]) -> ConsoleSettings:
     """Parse the settings. Raises ``SettingError``."""
     security, config = split_security(config)
     for key in config:
-        if key.startswith(PREFIX) and key not in (READ_ONLY, CONNECT_URL, SQL_URL):
-            raise SettingError(key, f"unknown setting; the console has {READ_ONLY}, {CONNECT_URL} and {SQL_URL}")
+        if key.startswith(PREFIX) and key not in _KEYS:
+            raise SettingError(key, f"unknown setting; the console has {', '.join(_KEYS)}")
     read_only = str(config.get(READ_ONLY, "false")).strip().lower()
     if read_only not in ("true", "false"):
         raise SettingError(READ_ONLY, f"expected true or false, not {read_only!r}")
@@ -41,7 +54,24 @@ def console_settings(config: Mapping[str, Any]) -> ConsoleSettings:
         sql=_endpoint(config, SQL_URL),
         clients={key: value for key, value in config.items() if not key.startswith(PREFIX) and key != "listeners"},
         security=security,
+        query_limits=_query_limits(config),
     )
+
+
+def _query_limits(config: Mapping[str, Any]) -> QueryLimits:
+    defaults = QueryLimits()
+    return QueryLimits(
+        timeout_ms=_positive(config, QUERY_TIMEOUT, defaults.timeout_ms),
+        memory_bytes_max=_positive(config, QUERY_MEMORY, defaults.memory_bytes_max),
+        processes_max=_positive(config, QUERY_PROCESSES, defaults.processes_max),
+    )
+
+
+def _positive(config: Mapping[str, Any], key: str, default: int) -> int:
+    text = str(config.get(key, default)).strip()
+    if not text.isdecimal() or int(text) == 0:
+        raise SettingError(key, f"expected a positive integer, not {text!r}")
+    return int(text)
 
 
 def _endpoint(config: Mapping[str, Any], key: str) -> Endpoint | None:

@@ -3,10 +3,12 @@
 | message | meaning |
 |---|---|
 | ``{"entity": ...}`` | the answer to a statement |
-| ``{"columns": [...], "is_push": ...}`` | begins a query; the server's rows, tombstones and warnings follow |
+| ``{"columns": [...], "types": [...], "is_push": ...}`` | begins a query; its rows, tombstones and warnings follow |
 | ``{"printing": ...}``, ``{"line": ...}`` | begins a PRINT; one of its lines |
 | ``{"warning": ...}`` | about the next statement |
 | ``{"question": ...}`` | the run has stopped before a statement that would destroy data |
+
+A query of topics in standard SQL is answered by ``standard_sql``, in the same messages.
 
 The console keeps nothing between runs. A question has the ``Progress`` with which the script continues.
 """
@@ -20,6 +22,7 @@ from msgspec import Struct
 
 from ottla.console.backends import Backends
 from ottla.console.settings import READ_ONLY
+from ottla.console.standard_sql.routing import Query, Route, query_in
 from ottla.services.http import JSON, HttpError
 from ottla.sql.errors import SqlError
 from ottla.sql.scripts.destruction import Destruction
@@ -72,8 +75,15 @@ class ScriptRun:
         """Yield the messages until the end of the script or a question. Raises ``HttpError`` at the first failure."""
         first = self._confirmed_index or 0
         for index, statement in enumerate(self._script.statements[first:], first):
+            route = Route(is_standard=False)
             try:
-                step = self._permitted_step(statement)
+                step = self._session.prepare(statement.text)
+                query = query_in(statement.text, self._session.variables)
+                if query is not None and (route := await self._route(query)).is_standard:
+                    for message in await self._answer(query, [*step.warnings, *route.warnings]):
+                        yield message
+                    continue
+                self._require_permitted(step)
                 if index != self._confirmed_index:
                     for warning in step.warnings:
                         yield {"warning": warning}
@@ -86,15 +96,46 @@ class ScriptRun:
             except SqlError as error:
                 raise HttpError(400, self._script.explain(str(error), statement)) from None
             except HttpError as error:
-                raise HttpError(error.status, self._script.explain(error.message, statement)) from None
+                explained = self._script.explain(error.message, statement)
+                if error.status == 400 and route.advice:
+                    explained = f"{explained}\n{route.advice}"
+                raise HttpError(error.status, explained) from None
 
-    def _permitted_step(self, statement: Statement) -> Step:
-        step = self._session.prepare(statement.text)
+    async def _route(self, query: Query) -> Route:
+        if "sql" not in self._backends.services:
+            return Route(is_standard=True)
+        topics = [topic.name for topic in await self._backends.admin.list_topics()]
+        try:
+            relations = await self._relations() if query.needs_relations(topics) else {}
+        except HttpError as error:
+            warning = f"all names are read as topics, because streams and tables cannot be listed: {error.message}"
+            return Route(is_standard=True, warnings=(warning,))
+        return query.route(topics, relations)
+
+    async def _relations(self) -> dict[str, str]:
+        """Return the kind of each stream and table that the user may see."""
+        entities = await self._execute(self._session.lookup("SHOW STREAMS; SHOW TABLES;"))
+        return {
+            relation["name"]: kind
+            for entity in entities
+            for kind in ("stream", "table")
+            for relation in entity.get(f"{kind}s", ())
+        }
+
+    async def _answer(self, query: Query, warnings: list[str]) -> list[Any]:
+        answer = await self._backends.answer_standard_sql(query.text)
+        messages: list[Any] = [{"warning": warning} for warning in warnings]
+        messages.append({"columns": answer.columns, "types": answer.types, "is_push": False})
+        messages += answer.rows
+        if answer.warnings:
+            messages.append({"warnings": [{"message": warning} for warning in answer.warnings]})
+        return messages
+
+    def _require_permitted(self, step: Step) -> None:
         if step.script_path is not None:
             raise SqlError("the console does not read files: paste the script here, or run it with `ottla sql FILE`")
         if self._backends.read_only and not step.only_reads:
             raise HttpError(403, f"the console is read-only ({READ_ONLY}=true)")
-        return step
 
     async def _losses(self, destruction: Destruction) -> list[str]:
         entities = []
@@ -152,6 +193,7 @@ class ScriptRun:
                     yield msgspec.Raw(line)  # Numbers keep their digits.
                 else:
                     has_header = True
-                    yield {"columns": msgspec.json.decode(line)["columnNames"], "is_push": request.is_push}
+                    header = msgspec.json.decode(line)
+                    yield {"columns": header["columnNames"], "types": header["columnTypes"], "is_push": request.is_push}
             if request.kind == "query" and not has_header:
                 raise HttpError(502, "the server terminated the query before its first row")

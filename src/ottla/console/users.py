@@ -12,6 +12,7 @@ from msgspec.structs import replace
 
 from ottla.console.backends import Backends
 from ottla.console.settings import ConsoleSettings
+from ottla.console.standard_sql.runner import StandardSql
 from ottla.formats.registry.config import configured_url
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.runtime.supervisor import Supervisor
@@ -36,7 +37,8 @@ class _Session(Struct):
 class UserBackends:
     """Nothing is shared between users, so no cache can show one user the data of another, and no user waits for one."""
 
-    def __init__(self, settings: ConsoleSettings, authenticator: Authenticator) -> None:
+    def __init__(self, settings: ConsoleSettings, authenticator: Authenticator, standard_sql: StandardSql) -> None:
+        self._standard_sql = standard_sql
         self._settings = settings
         self._authenticator = authenticator
         self._by_key: dict[str, _Session] = {}
@@ -63,7 +65,7 @@ class UserBackends:
     async def _start(self, caller: Caller) -> Backends:
         assert caller.authorization is not None
         login = await self._authenticator.client_settings(caller.authorization)
-        backends = Backends(as_user(self._settings, login, caller.authorization))
+        backends = Backends(as_user(self._settings, login, caller.authorization), self._standard_sql)
         try:
             await backends.start()
         except BaseException:

@@ -12,7 +12,7 @@ class Users(UserBackends):
     """The login of the user `slow` never ends."""
 
     def __init__(self) -> None:
-        super().__init__(Mock(), Mock())
+        super().__init__(Mock(), Mock(), Mock())
 
     async def _start(self, caller: Caller) -> Any:
         if caller.name == "slow":

@@ -68,7 +68,7 @@ export const SECTIONS: Record<string, Page[]> = {
       detail: ConnectorPage,
       service: "connect",
     },
-    { path: "sql", title: "SQL", icon: "M2 4l4 4-4 4M8 12h6", list: Sql, service: "sql" },
+    { path: "sql", title: "SQL", icon: "M2 4l4 4-4 4M8 12h6", list: Sql },
   ],
   Cluster: [
     {

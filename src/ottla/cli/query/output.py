@@ -14,11 +14,11 @@ import msgspec
 import pyarrow as pa
 
 from ottla.analytics import Result
+from ottla.analytics.cells import cells_of, text_of
 from ottla.analytics.frames import unique_names
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import put
 from ottla.cli.output.yaml import to_yaml
-from ottla.cli.query.cells import cells_of, text_of
 from ottla.cli.sql.results import Table, cell_text, table_width
 
 PAGE_ROWS: Final = 5000

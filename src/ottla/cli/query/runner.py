@@ -8,6 +8,7 @@ from pathlib import Path
 import duckdb
 
 from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result
+from ottla.analytics.cells import UnprintableError
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.cli.calls.schemas import failure_of
 from ottla.cli.options import Failure
@@ -102,6 +103,8 @@ def _fix_of(error: Exception) -> str | None:
         )
     if isinstance(error, duckdb.OutOfMemoryException):
         return "raise --memory-limit."
+    if isinstance(error, UnprintableError):
+        return error.FIX
     return None
 
 

@@ -25,12 +25,12 @@ export const identifier = (name: string) =>
 export const execute = <T = Entity>(sql: string, signal?: AbortSignal) =>
   request<T[]>("POST", "sql/statements", { sql }, signal);
 
-export async function loadCatalog(signal: AbortSignal): Promise<Catalog> {
+export async function loadCatalog(signal: AbortSignal, hasServer: boolean): Promise<Catalog> {
   const describe = (kind: string) => execute<{ sourceDescriptions: Relation[] }>(`DESCRIBE ${kind};`, signal);
   const [streams, tables, functions, topics] = await Promise.all([
-    describe("STREAMS"),
-    describe("TABLES"),
-    execute<{ functions: { name: string }[] }>("SHOW FUNCTIONS;", signal),
+    hasServer ? describe("STREAMS") : [],
+    hasServer ? describe("TABLES") : [],
+    hasServer ? execute<{ functions: { name: string }[] }>("SHOW FUNCTIONS;", signal) : [],
     get<Listing<TopicSummary>>("topics?size=1000", signal),
   ]);
   return {

@@ -107,7 +107,7 @@ export function createEditor(host: HTMLElement, { text, catalog, onChange, onRun
         theme,
         EditorView.lineWrapping,
       ],
-      placeholder("SELECT * FROM TOPIC 'orders' LIMIT 10;"),
+      placeholder("SELECT * FROM orders LIMIT 10;"),
       EditorView.contentAttributes.of({ "aria-label": "SQL" }),
       EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
     ],
@@ -125,7 +125,9 @@ export function createEditor(host: HTMLElement, { text, catalog, onChange, onRun
       return empty ? view.state.doc.toString() : view.state.sliceDoc(from, to);
     },
     addQuery: (relation: string) => addSelected(`SELECT * FROM ${identifier(relation)} EMIT CHANGES;`),
-    addTopicQuery: (topic: string) => addSelected(`SELECT * FROM TOPIC '${topic}' LIMIT 10;`),
+    /** The form of the SQL server also works without the extra that standard SQL needs. */
+    addTopicQuery: (topic: string, hasServer: boolean) =>
+      addSelected(`SELECT * FROM ${hasServer ? `TOPIC '${topic}'` : `"${topic}"`} LIMIT 10;`),
     destroy: () => view.destroy(),
   };
 }

@@ -1,6 +1,7 @@
-import { useRef, useState } from "preact/hooks";
+import { useContext, useRef, useState } from "preact/hooks";
 import { ParamSelect } from "../../components/fields";
 import { Card, Header, Loaded, Notice, State, Tabs } from "../../components/layout";
+import { AboutContext } from "../../lib/about";
 import { messageOf, refresh, useAbortable, usePolled } from "../../lib/api";
 import { setParams, useRoute } from "../../lib/router";
 import { type Catalog, loadCatalog, mistakenTopic } from "./catalog";
@@ -22,7 +23,8 @@ export const Sql = () => (
 
 function Workbench() {
   const { params } = useRoute();
-  const catalog = usePolled("catalog", loadCatalog, 30_000);
+  const hasServer = useContext(AboutContext).services.includes("sql");
+  const catalog = usePolled("catalog", (signal) => loadCatalog(signal, hasServer), 30_000);
   const host = useRef<HTMLDivElement>(null);
   const editor = useRef<Editor | null>(null);
   const running = useRef<AbortController | null>(null);
@@ -130,7 +132,10 @@ function Workbench() {
             <ul class="topics">
               {topics.map((topic) => (
                 <li key={topic}>
-                  <button title={`Add a query of ${topic}`} onClick={() => editor.current?.addTopicQuery(topic)}>
+                  <button
+                    title={`Add a query of ${topic}`}
+                    onClick={() => editor.current?.addTopicQuery(topic, hasServer)}
+                  >
                     {topic}
                   </button>
                 </li>

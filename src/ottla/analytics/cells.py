@@ -15,11 +15,10 @@ import msgspec
 import pyarrow as pa
 from duckdb.sqltypes import DuckDBPyType
 
-from ottla.cli.options import Failure
+from ottla.analytics.errors import AnalyticsError
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.decimals import abbreviated
 
-_CAST: Final = "cast the column, as in ::VARCHAR."
 _TEXT: Final = "cell::VARCHAR"
 _ISO_8601: Final = r"""
     (cell::VARCHAR)
@@ -30,12 +29,18 @@ _ISO_8601: Final = r"""
 """``2026-01-31 12:00:00+01`` becomes ``2026-01-31T12:00:00+01:00``."""
 
 
+class UnprintableError(AnalyticsError):
+    """A value has no form in JSON."""
+
+    FIX: Final = "cast the column, as in ::VARCHAR."
+
+
 def cells_of(array: pa.Array, sql_type: DuckDBPyType) -> list[Any]:
     """Return the values of a column, ready for ``msgspec.json.encode``."""
     types = pa.types
     arrow = array.type
     if isinstance(arrow, pa.BaseExtensionType) or sql_type.id == "variant":
-        raise Failure(f"the type {sql_type} cannot be printed", _CAST)
+        raise UnprintableError(f"the type {sql_type} cannot be printed")
     if str(sql_type) == "JSON":
         return _each(array, _json)
     if types.is_nested(arrow):
@@ -68,7 +73,7 @@ def _json(text: str) -> msgspec.Raw:
         return msgspec.Raw(msgspec.json.format(text, indent=-1))
     except msgspec.DecodeError:
         # DuckDB also accepts NaN and trailing commas.
-        raise Failure(f"{abbreviated(text)!r} is not standard JSON", _CAST) from None
+        raise UnprintableError(f"{abbreviated(text)!r} is not standard JSON") from None
 
 
 def _nested(array: pa.Array, sql_type: DuckDBPyType) -> list[Any]:

@@ -1,0 +1,103 @@
+"""The process of one statement: reads a ``Request``, and writes an ``Answer`` or a ``Failure``.
+
+Its DuckDB is sandboxed and ends with it, and SQL has no way to write to a topic. So a statement can change nothing.
+"""
+
+import os
+import sys
+import threading
+from collections.abc import Iterator
+from typing import Final, NoReturn
+
+import duckdb
+import msgspec
+
+from ottla.analytics import AnalyticsError, Result, connect
+from ottla.analytics.cells import UnprintableError, cells_of
+from ottla.analytics.watchdog import Watchdog, memory_overrun
+from ottla.client import AuthorizationError, KafkaError
+from ottla.console.settings import QUERY_MEMORY
+from ottla.console.standard_sql.messages import RESULT_BYTES_MAX, ROWS_MAX, Answer, Failure, Request
+from ottla.formats.registry_client import RegistryClientError
+from ottla.runtime.children import receive_settings
+
+_PAGE_ROWS: Final = 16
+_MESSAGE_CHARACTERS_MAX: Final = 4000
+
+
+def main() -> None:
+    request = receive_settings(Request)
+    watchdog = Watchdog(request.directory)
+    # What a library prints must not become a part of the reply.
+    output = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
+    os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+    replying = threading.Lock()
+
+    def reply(message: Answer | Failure) -> NoReturn:
+        with replying:
+            try:
+                output.write(msgspec.json.encode(message) + b"\n")
+                output.flush()
+            finally:
+                watchdog.exit()
+
+    def check_memory() -> None:
+        if (overrun := memory_overrun(request.memory_bytes_max)) and not replying.locked():
+            reply(Failure(status=400, message=f"{overrun} ({QUERY_MEMORY})"))
+
+    watchdog.start(check_memory)
+    try:
+        connection = connect(
+            request.config["bootstrap.servers"],
+            config=request.config,
+            memory_limit=f"{request.memory_bytes_max}B",
+            sandboxed=True,
+        )
+        connection.sql("SET TimeZone = 'UTC'")
+        reply(_answer(connection.sql(request.sql)))
+    except (duckdb.Error, AnalyticsError, KafkaError, RegistryClientError, OSError) as error:
+        reply(_failure(error))
+
+
+def _answer(result: Result) -> Answer:
+    rows: list[msgspec.Raw] = []
+    warnings = []
+    size = 0
+    for row in _encoded_rows(result):
+        size += len(row)
+        if len(rows) == ROWS_MAX or size > RESULT_BYTES_MAX:
+            reason = "" if len(rows) == ROWS_MAX else f", because it has more than {RESULT_BYTES_MAX >> 20} MiB"
+            warnings.append(f"The result was cut after {len(rows):,} rows{reason}. `ottla query` returns all rows.")
+            break
+        rows.append(msgspec.Raw(row))
+    return Answer(
+        columns=[column.name for column in result.columns],
+        types=[str(column.type) for column in result.columns],
+        rows=rows,
+        warnings=warnings,
+    )
+
+
+def _encoded_rows(result: Result) -> Iterator[bytes]:
+    for batch in result.batches():
+        types = [column.type for column in result.columns]
+        for start in range(0, len(batch), _PAGE_ROWS):
+            page = batch.slice(start, _PAGE_ROWS)
+            yield from map(msgspec.json.encode, zip(*map(cells_of, page.columns, types), strict=True))
+
+
+def _failure(error: Exception) -> Failure:
+    message = str(error)[:_MESSAGE_CHARACTERS_MAX]
+    if isinstance(error, duckdb.OutOfMemoryException):
+        # The rest is DuckDB's advice to change settings that are locked.
+        message = f"{message.splitlines()[0]} ({QUERY_MEMORY})"
+    elif isinstance(error, UnprintableError):
+        message = f"{message}: {error.FIX}"
+    is_refused = isinstance(error, AuthorizationError) or (
+        isinstance(error, RegistryClientError) and error.status == 403
+    )
+    return Failure(status=403 if is_refused else 400, message=message)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,153 @@
+"""The SQL page answers standard SQL on topics, in processes that end with their statements."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from harness import names
+from harness.browser import ConsolePage, console_tab, expect
+from harness.http_stub import Reply, http_stub
+from harness.processes import children, is_running, wait_until
+from harness.services import Service, serving
+from harness.started import ask
+from ottla.client.sync import Admin, Producer
+
+pytest.importorskip("duckdb")
+
+ENDLESS = "SELECT sum(hash(range)) FROM range(1_000_000_000_000_000)"
+HUGE_VALUE = "SELECT range(300_000_000)"
+PATIENCE_MS = 120_000
+
+
+def run(tab: ConsolePage, script: str) -> None:
+    tab.open("topics")
+    tab.open("sql")
+    tab.page.get_by_role("textbox", name="SQL").fill(script)
+    tab.act("sql.run")
+
+
+def answer(tab: ConsolePage, script: str) -> tuple[list[str], str]:
+    """Return the cells and the notices of a script."""
+    run(tab, script)
+    tab.page.locator(".workbench").locator(".notice, table, .stack:first-child .empty").first.wait_for(
+        timeout=PATIENCE_MS
+    )
+    expect(tab.page.locator('[data-action="sql.stop"]')).to_have_count(0, timeout=PATIENCE_MS)
+    cells = tab.page.locator(".workbench td:has(.cell)").all_text_contents()
+    return cells, "\n".join(tab.page.locator(".workbench .notice").all_text_contents())
+
+
+@pytest.fixture(scope="module")
+def sales(admin: Admin, producer: Producer) -> str:
+    name = names.unique("sales").replace("-", "_")
+    admin.create_topic(name, partitions=1)
+    for product, number in (("tea", 1), ("rice", 9007199254740993), ("tea", 4)):
+        producer.send(name, json.dumps({"product": product, "n": number}).encode(), key=product.encode())
+    producer.flush()
+    return name
+
+
+@pytest.fixture
+def alone(platform: dict[str, str], tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Service]:
+    """A read-only console without a SQL server, which runs one statement at a time."""
+    (tmp_path / "temporary").mkdir()
+    monkeypatch.setenv("TMPDIR", str(tmp_path / "temporary"))
+    options = ("-cottla.console.read.only=true", "-cottla.console.query.processes=1")
+    console = Service("console", platform["bootstrap"], tmp_path, *options)
+    try:
+        yield console
+    finally:
+        console.kill()
+
+
+def test_a_script_mixes_both_engines(tab: ConsolePage, sales: str) -> None:
+    cells, notices = answer(
+        tab,
+        f"""DEFINE t = '{sales}';
+        WITH sums AS (SELECT product, sum(n) * 1000 AS total FROM ${{t}} GROUP BY 1)
+        SELECT product, total, l.n, TIMESTAMPTZ '2026-01-02 03:00:00+01'
+        FROM sums JOIN latest.${{t}} l USING (product) ORDER BY total;
+        SELECT n FROM TOPIC '${{t}}' LIMIT 1;""",
+    )
+    time = "2026-01-02T02:00:00Z"
+    assert cells == ["tea", "5000", "4", time, "rice", "9007199254740993000", "9007199254740993", time, "1"]
+    assert not notices
+
+
+def test_a_stream_keeps_its_name_and_an_error_names_the_way_to_the_topic(
+    tab: ConsolePage, platform: dict[str, str], producer: Producer, admin: Admin
+) -> None:
+    name = admin.create_topic(names.unique("stock").replace("-", "_"), partitions=1).name
+    producer.send(name, b'{"n": 7}', key=b"tea")
+    producer.flush()
+    create = f"CREATE STREAM {name} (n INT) WITH (KAFKA_TOPIC='{name}', FORMAT='JSON');"
+    ask(f"{platform['console']}/api/v1/sql/statements", {"sql": create})
+    cells, notices = answer(tab, f"SELECT * FROM {name}; SELECT n::TEXT FROM {name};")
+    assert cells == ["7"]
+    assert f'write public."{name}".' in notices
+    assert answer(tab, f'SELECT n::TEXT FROM public."{name}"') == (["7"], "")
+
+
+def test_a_result_says_when_it_was_cut(tab: ConsolePage) -> None:
+    _, notices = answer(tab, "FROM range(1_000_000_000_000); SELECT repeat('x', 17_000_000);")
+    assert "The result was cut after 10,000 rows." in notices
+    assert "The result was cut after 0 rows, because it has more than 16 MiB" in notices
+
+
+def test_files_and_the_network_are_off(tab: ConsolePage, tmp_path: Path) -> None:
+    file = tmp_path / "private.csv"
+    file.write_text("a\n1\n")
+    with http_stub(Reply(200, b"a\n1\n")) as stub:
+        for source in (file, f"{stub.url}/a.csv"):
+            cells, notices = answer(tab, f"SELECT * FROM read_csv('{source}')")
+            assert not cells
+            assert "disabled" in notices
+    assert stub.connections == 0
+
+
+def test_memory_outside_duckdbs_accounting_is_limited(tab: ConsolePage) -> None:
+    _, notices = answer(tab, HUGE_VALUE)
+    assert "its process used more than 896 MiB" in notices
+
+
+def test_time_is_limited(browser: Any, platform: dict[str, str], tmp_path: Path) -> None:
+    with (
+        serving("console", platform["bootstrap"], tmp_path, "-cottla.console.query.timeout.ms=500") as console,
+        console_tab(browser, console.url) as tab,
+    ):
+        assert answer(tab, ENDLESS) == ([], "the statement was ended after 0.5 s (ottla.console.query.timeout.ms)")
+        assert not children(console.process.pid)
+
+
+def test_a_process_ends_with_its_statement_its_page_and_its_console(
+    browser: Any, alone: Service, sales: str, tmp_path: Path
+) -> None:
+    def start_endless(tab: ConsolePage) -> int:
+        run(tab, ENDLESS)
+        wait_until(lambda: any(temporary.glob("*/*")), seconds=120, what="the statement's database")
+        (process,) = children(alone.process.pid)
+        return process
+
+    def wait_for_end(process: int) -> None:
+        wait_until(lambda: not is_running(process) and not any(temporary.iterdir()), seconds=60, what="its end")
+
+    temporary = tmp_path / "temporary"
+    with console_tab(browser, alone.url) as tab:
+        process = start_endless(tab)
+        tab.act("sql.stop")
+        wait_for_end(process)
+        with console_tab(browser, alone.url) as other:
+            process = start_endless(other)
+            run(tab, f"SELECT count(*) FROM {sales}")
+            expect(tab.page.locator('[data-action="sql.stop"]')).to_be_visible()
+            assert children(alone.process.pid) == [process]
+        expect(tab.page.locator(".workbench td")).to_have_text(["3"], timeout=PATIENCE_MS)
+        wait_for_end(process)
+        process = start_endless(tab)
+        alone.kill()
+        wait_for_end(process)
