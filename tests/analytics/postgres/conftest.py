@@ -4,6 +4,8 @@ from functools import partial
 
 import pytest
 
+from harness import postgres
+
 
 @pytest.fixture(scope="session")
 def serve(ottla_bootstrap, registry_url):
@@ -43,6 +45,22 @@ def client(shared_client):
     """A psycopg connection in autocommit mode."""
     yield shared_client
     shared_client.execute("ROLLBACK; RESET ALL")
+
+
+@pytest.fixture(scope="session")
+def real_server():
+    binaries = postgres.programs()
+    if binaries is None:
+        pytest.skip("PostgreSQL is not installed")
+    with postgres.postgres_server(binaries) as server:
+        yield server
+
+
+@pytest.fixture(scope="module")
+def real(real_server):
+    """A connection to PostgreSQL."""
+    with real_server.connect() as connection:
+        yield connection
 
 
 @pytest.fixture

@@ -8,16 +8,7 @@ from uuid import UUID
 import pytest
 
 from analytics.postgres.serving import Wire
-from harness import postgres, seeds
-
-
-@pytest.fixture(scope="module")
-def real():
-    binaries = postgres.programs()
-    if binaries is None:
-        pytest.skip("PostgreSQL is not installed")
-    with postgres.postgres_server(binaries) as server, server.connect() as connection:
-        yield connection
+from harness import seeds
 
 
 def day(rng):

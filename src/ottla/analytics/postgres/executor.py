@@ -15,6 +15,7 @@ from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.portals import Backend, Namespace, Portal, Prepared, Rows, Select
 from ottla.analytics.postgres.statements.commands import Command, Control, Declare, Fetch, Set, Show, parse_command
 from ottla.analytics.postgres.statements.compatibility import translate
+from ottla.analytics.postgres.statements.copy import Copy
 from ottla.analytics.postgres.statements.parameters import parameter_types
 from ottla.analytics.postgres.statements.queries import parse_query
 from ottla.analytics.postgres.statements.tokens import Token, text_of, without_database
@@ -36,6 +37,7 @@ class Executor:
         self.namespace = Namespace()
         self._topics = Topics(connection, variables, self.namespace.free_bytes)
         self._catalog = Catalog(self._topics, variables, cancellation, process_id)
+        self._last_described: dict[str, list[Field]] = {}
 
     def prepare(self, tokens: list[Token], oids: Sequence[int] = ()) -> Prepared:
         if not tokens:
@@ -45,6 +47,8 @@ class Executor:
         self.require_usable(command)
         if isinstance(command, Declare):
             tokens = tokens[command.query_start :]
+        elif isinstance(command, Copy):
+            tokens = command.query
         elif command is not None:
             return Prepared(command=command, size=size)
         query = parse_query(without_database(tokens), self._catalog.parser)
@@ -71,11 +75,13 @@ class Executor:
         types = statement.parameter_types
         try:
             # NULL is the second choice, because DuckDB folds some expressions with it into an untyped NULL.
-            return select.backend.describe(select.text, [example_argument(pg_type) for pg_type in types])
+            fields = select.backend.describe(select.text, [example_argument(pg_type) for pg_type in types])
         except duckdb.Error:
             if not types:
                 raise
-            return select.backend.describe(select.text, [Argument(None, pg_type.duckdb_name) for pg_type in types])
+            fields = select.backend.describe(select.text, [Argument(None, pg_type.duckdb_name) for pg_type in types])
+        self._last_described = {select.text: fields}
+        return fields
 
     def open(self, portal: Portal) -> Rows | None:
         """Start the portal's query unless it has started. Return None for a statement without rows."""
@@ -91,6 +97,30 @@ class Executor:
             portal.rows = self._show(command.name)
         elif portal.rows is None and command is None and select is not None:
             portal.rows = select.backend.run(select.text, portal.arguments)
+        return portal.rows
+
+    def open_copy(self, command: Copy, portal: Portal) -> Rows:
+        """Start the query of a COPY.
+
+        Binary data does not name its types, so a client describes the query first, perhaps on another connection. If
+        reading then changes a type, the client would take the bits of a double for an integer.
+        """
+        select = portal.statement.select
+        assert select is not None
+        if portal.rows is not None:
+            raise PostgresError(SqlState.INVALID_CURSOR_STATE, "the portal of a COPY can run only once")
+        if command.options.format != "binary":
+            portal.rows = select.backend.run(select.text, portal.arguments)
+            return portal.rows
+        described = self._last_described.pop(select.text, None) or select.backend.describe(
+            select.text, portal.arguments
+        )
+        portal.rows = select.backend.run(select.text, portal.arguments)
+        if [field.type for field in described] != [field.type for field in portal.rows.fields]:
+            columns = ", ".join(f"{field.name} {field.type.sql_name}" for field in portal.rows.fields)
+            message = f"the columns of the query changed while the topic was read, to ({columns})"
+            hint = "Name the columns in the query, and cast them to these types."
+            raise PostgresError(SqlState.SERIALIZATION_FAILURE, message, hint=hint)
         return portal.rows
 
     def perform(self, command: Control | Set | Declare, portal: Portal) -> str:

@@ -89,6 +89,7 @@ CLOSE_COMPLETE: Final = _message(b"3")
 NO_DATA: Final = _message(b"n")
 PORTAL_SUSPENDED: Final = _message(b"s")
 EMPTY_QUERY: Final = _message(b"I")
+COPY_DONE: Final = _message(b"c")
 
 
 def authentication(step: Authentication, data: bytes = b"") -> bytes:
@@ -135,6 +136,14 @@ def data_rows(columns: Sequence[Sequence[bytes | None]]) -> bytes:
     count = _UINT16.pack(len(columns))
     cells = map(with_lengths, columns)
     return b"".join([_message(b"D", count + b"".join(row)) for row in zip(*cells, strict=True)])
+
+
+def copy_out_response(column_count: int, *, binary: bool) -> bytes:
+    return _message(b"H", bytes([binary]) + _UINT16.pack(column_count) + _UINT16.pack(binary) * column_count)
+
+
+def copy_data(bodies: Sequence[bytes]) -> bytes:
+    return b"".join([_message(b"d", body) for body in bodies])
 
 
 def with_lengths(values: Sequence[bytes | None]) -> list[bytes]:

@@ -90,7 +90,7 @@ class Select(Struct, frozen=True):
 
 
 class Prepared(Struct, kw_only=True):
-    """A parsed statement. DECLARE has both a command and a query, and an empty statement has neither."""
+    """A parsed statement. DECLARE and COPY have a command and a query, and an empty statement has neither."""
 
     command: Command | None = None
     select: Select | None = None

@@ -11,11 +11,13 @@ from typing import Final
 from ottla.analytics.postgres import messages
 from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.channel import Channel, Disconnected
+from ottla.analytics.postgres.copying import CopyEncoder
 from ottla.analytics.postgres.errors import FatalError, PostgresError, SqlState, for_client
 from ottla.analytics.postgres.executor import Executor
 from ottla.analytics.postgres.messages import Reader, binary_flags
 from ottla.analytics.postgres.portals import Portal, Rows
 from ottla.analytics.postgres.statements.commands import Control, Declare, Fetch, Set, Show
+from ottla.analytics.postgres.statements.copy import Copy
 from ottla.analytics.postgres.statements.tokens import split_statements
 from ottla.analytics.postgres.transaction import Status
 from ottla.analytics.postgres.values.arguments import decode_argument
@@ -165,6 +167,8 @@ class Session:
         rows = self._executor.open(portal)
         if isinstance(command, Control | Set | Declare):
             reply = messages.command_complete(self._executor.perform(command, portal))
+        elif isinstance(command, Copy):
+            reply = messages.command_complete(f"COPY {self._copy(command, portal)}")
         elif rows is None:
             reply = messages.EMPTY_QUERY
         elif isinstance(command, Fetch):
@@ -180,18 +184,32 @@ class Session:
         self._channel.send(reply)
         self._cancellation.next_statement(self._executor.variables.statement_timeout_ms)
 
+    def _copy(self, command: Copy, portal: Portal) -> int:
+        rows = self._executor.open_copy(command, portal)
+        encoder = CopyEncoder(command.options, [field.name for field in rows.fields])
+        self._channel.send(messages.copy_out_response(len(rows.fields), binary=encoder.is_binary))
+        self._channel.send(messages.copy_data(encoder.start()))
+        flags = [encoder.is_binary] * len(rows.fields)
+        count = self._stream(rows, _ALL_ROWS, flags, lambda columns: messages.copy_data(encoder.rows(columns)))
+        self._channel.send(messages.copy_data(encoder.end()) + messages.COPY_DONE)
+        return count
+
     def _send_rows(self, portal: Portal, rows: Rows, limit: int) -> int:
+        if not portal.is_described and portal.statement.described is not None:
+            _require_same_columns(portal.statement.described, rows.fields)
+        return self._stream(rows, limit, binary_flags(portal.format_codes, len(rows.fields)), messages.data_rows)
+
+    def _stream(
+        self, rows: Rows, limit: int, flags: Sequence[bool], pack: Callable[[list[list[bytes | None]]], bytes]
+    ) -> int:
         zone = self._executor.variables.zone
         count = 0
         try:
-            if not portal.is_described and portal.statement.described is not None:
-                _require_same_columns(portal.statement.described, rows.fields)
-            flags = binary_flags(portal.format_codes, len(rows.fields))
             while count < limit and (batch := rows.take(min(limit - count, _ENCODED_ROWS_MAX))) is not None:
                 self._cancellation.check()
                 columns = zip(batch.columns, rows.fields, flags, strict=True)
                 encoded = [encode_column(array, field, zone, binary=binary) for array, field, binary in columns]
-                self._channel.send(messages.data_rows(encoded))
+                self._channel.send(pack(encoded))
                 count += len(batch)
         except Exception:
             # After ROLLBACK TO SAVEPOINT the cursor would otherwise continue behind the rows that were lost.

@@ -26,6 +26,7 @@ class _Variable(Struct, frozen=True):
 
 
 _ON: Final = "true|yes|1"
+_NO_TOPICS: Final = r'"?(pg_catalog|\$user)"?'
 _TABLE: Final = (
     _Variable("application_name", "", others=".{0,256}", reported=True),
     _Variable("bytea_output", "hex"),
@@ -46,7 +47,9 @@ _TABLE: Final = (
     _Variable("jit", "off", same="false|no|0"),
     _Variable("max_identifier_length", "255"),
     _Variable("max_index_keys", "32"),
-    _Variable("search_path", "public", same=r'((pg_catalog|"?\$user"?), *)*"?public"?'),
+    _Variable("role", "none"),
+    # No schema has the user's name, and pg_catalog is always searched.
+    _Variable("search_path", "public", same=rf'({_NO_TOPICS}, *)*"?public"?(, *({_NO_TOPICS}|"?public"?))*'),
     _Variable("server_encoding", "UTF8", reported=True),
     _Variable("server_version", "15.0", reported=True),
     _Variable("server_version_num", "150000"),
@@ -124,6 +127,8 @@ class Variables:
             return self._timeout(value)
         if value and (value.lower() == variable.default.lower() or re.fullmatch(variable.same, value, re.IGNORECASE)):
             return variable.default
+        if variable.name == "role" and value == self.get("session_authorization"):
+            return value
         if variable.name == "TimeZone":
             return _zone_name(value)
         if variable.others and re.fullmatch(variable.others, value, re.IGNORECASE):

@@ -1,4 +1,4 @@
-"""The statements that the gateway runs itself: transactions, variables, cursors and prepared statements."""
+"""The statements that the gateway runs itself: transactions, variables, cursors, prepared statements and COPY."""
 
 import re
 from typing import Final, Literal
@@ -6,6 +6,7 @@ from typing import Final, Literal
 from msgspec import Struct
 
 from ottla.analytics.postgres.errors import PostgresError, SqlState
+from ottla.analytics.postgres.statements.copy import Copy, parse_copy
 from ottla.analytics.postgres.statements.tokens import Token, text_of
 
 
@@ -57,7 +58,7 @@ class Fetch(Struct, frozen=True):
     count: int | None
 
 
-Command = Control | Set | Show | Declare | Fetch
+Command = Control | Set | Show | Declare | Fetch | Copy
 
 _TRANSACTION_MODES: Final = re.compile(
     r"(?:(?:isolation level read (?:un)?committed|read only|(?:not )?deferrable|,) ?)*"
@@ -75,9 +76,6 @@ def parse_command(tokens: list[Token]) -> Command | None:
     match words:
         case ["begin" | "start" | "commit" | "end" | "rollback" | "abort" | "savepoint" | "release", *_]:
             return _transaction_command(tokens)
-        case ["set", "transaction", *modes] | ["set", "session", "characteristics", "as", "transaction", *modes]:
-            _check_modes(modes)
-            return Control("SET")
         case ["set", *_]:
             return _set(tokens[1:], local=False)
         case ["reset", _, *_]:
@@ -94,6 +92,8 @@ def parse_command(tokens: list[Token]) -> Command | None:
             return Control("UNLISTEN")
         case ["declare" | "fetch", _, *_]:
             return _cursor_command(tokens)
+        case ["copy", *_]:
+            return parse_copy(tokens)
         case ["move" | "listen" | "notify" | "discard" | "prepare" | "execute", *_]:
             raise _unsupported(tokens)
     return None
@@ -127,14 +127,21 @@ def _check_modes(words: list[str]) -> None:
         raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, f"{modes.upper()} is not supported", hint=hint)
 
 
-def _set(tokens: list[Token], *, local: bool) -> Set:
+def _set(tokens: list[Token], *, local: bool) -> Set | Control:
     match [token.word for token in tokens]:
+        case ["transaction", *modes] | ["session", "characteristics", "as", "transaction", *modes]:
+            _check_modes(modes)
+            return Control("SET")
         case ["session" | "local" as scope, *_]:
             return _set(tokens[1:], local=scope == "local")
         case ["time", "zone", "local" | "default"]:
             return Set("timezone", None, local)
         case ["time", "zone", _]:
             return Set("timezone", tokens[-1].value, local)
+        case ["role", _]:
+            return Set("role", None if tokens[1].word == "default" else tokens[1].value, local)
+        case ["schema", _]:
+            return Set("search_path", tokens[1].value, local)
         case ["names", _]:
             return Set("client_encoding", tokens[-1].value, local)
         case [_, "to" | "=", "default"]:
