@@ -68,7 +68,7 @@ class FatalError(PostgresError):
     """An error that ends the connection."""
 
 
-TOPIC_ERRORS: Final = (AnalyticsError, KafkaError, RegistryClientError, duckdb.ProgrammingError, PostgresError)
+TOPIC_ERRORS: Final = (AnalyticsError, KafkaError, RegistryClientError, duckdb.Error, PostgresError)
 """The failures that can concern a single topic."""
 
 # The first row whose class and text match applies.

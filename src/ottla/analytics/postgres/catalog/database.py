@@ -1,6 +1,7 @@
 """Runs the queries of the catalog. Before each, it loads the current topics, columns and settings that it can see."""
 
 import json
+import re
 import zlib
 from collections.abc import Iterable, Sequence
 from functools import partial
@@ -28,6 +29,7 @@ from ottla.analytics.postgres.variables import Variables
 
 _FIRST_OID: Final = 16_384
 _BATCH_ROWS: Final = 2048
+_SPECIAL_TYPES: Final = {"UINTEGER": "oid", "UINTEGER[]": "_oid", "_char": "char", "_char[]": "_char"}
 
 
 class _Relation(NamedTuple):
@@ -69,7 +71,7 @@ class Catalog:
         warnings = []
         if "_columns" in needed:
             oids = Demand(self._database, self.parser).relations(tree)
-            warnings = self._load_columns({oid: relations[oid] for oid in oids})
+            warnings = self._load_columns({oid: relations[oid] for oid in oids}, topic_count=len(relations) // 2)
         relation = self._database.sql(translated)
         fields = list(map(_field, relation.columns, relation.types))
         unreported = iter(warnings)
@@ -87,10 +89,23 @@ class Catalog:
         tree = self.parser.parse(substitute(text, arguments, lambda number: _constant(arguments[number - 1].value)))
         if tree is None:
             raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "EXPLAIN is not supported for the catalog")
-        _require_unconditional_set_config(tree)
         tree = transform(tree, with_column_names)
+        if any(map(_is_set_config, find(tree, "FUNCTION"))):
+            tree = self._without_uncalled_set_config(tree, is_running=is_running)
         tree = transform(tree, partial(self._with_variables, is_running=is_running))
         return Dialect(self.parser).translate(tree)
+
+    def _without_uncalled_set_config(self, query: Node, *, is_running: bool) -> Node:
+        """``set_config`` is called during translation, so first find out whether the query has a row to call it for."""
+        columns = [
+            self.parser.string("") | {"alias": column["alias"]} if _is_set_config(column) else column
+            for column in query.get("select_list", ())
+        ]
+        without = query | {"select_list": columns}
+        if any(map(_is_set_config, find(without, "FUNCTION"))):
+            raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "set_config must be a column of the outermost SELECT")
+        has_rows = is_running and self.run(self.parser.text(without), ()).take(1) is not None
+        return query if has_rows else without
 
     def _with_variables(self, node: Node, *, is_running: bool) -> Node:
         """Replace a call of ``current_setting`` or ``set_config`` by its result."""
@@ -111,7 +126,7 @@ class Catalog:
         banner = f"PostgreSQL {variables['server_version']} (Ottla {__version__}, DuckDB {duckdb.__version__})"
         self._database.execute(f"SET TimeZone = {literal(variables['TimeZone'])}")
         self._load("_session", [(variables["session_authorization"], DATABASE, self._process_id, banner)])
-        self._load("pg_settings", list(variables.items()))
+        self._load("_pg_settings", list(variables.items()))
         self._load("_types", [_type_row(pg_type) for pg_type in TYPES.values()])
 
     def _load_relations(self) -> dict[int, _Relation]:
@@ -126,8 +141,8 @@ class Catalog:
         self._load("_relations", [(oid, relation.schema, relation.name) for oid, relation in relations.items()])
         return relations
 
-    def _load_columns(self, relations: dict[int, _Relation]) -> list[str]:
-        """Return a warning for each unreadable table. If the query is about that table alone, raise its error."""
+    def _load_columns(self, relations: dict[int, _Relation], *, topic_count: int) -> list[str]:
+        """Return a warning for each unreadable table. If the query singles out that table, raise its error."""
         rows = []
         warnings = []
         for oid, relation in relations.items():
@@ -135,7 +150,8 @@ class Catalog:
             try:
                 fields = self._topics.columns(relation.topic, latest=relation.schema == "latest")
             except TOPIC_ERRORS as error:
-                if len(relations) == 1:
+                self._cancellation.check()
+                if len(relations) == 1 and topic_count > 1:
                     raise
                 warnings.append(f"the columns of {relation.schema}.{relation.name} are missing: {error}")
                 continue
@@ -159,12 +175,8 @@ class Catalog:
         self._loaded[table] = content
 
 
-def _require_unconditional_set_config(tree: Node) -> None:
-    """Refuse a ``set_config`` that the query might not call exactly once: it is called during translation."""
-    is_plain = tree["type"] == "SELECT_NODE" and tree["from_table"]["type"] == "EMPTY" and not tree["where_clause"]
-    for call in find(tree, "FUNCTION"):
-        if call["function_name"].lower() == "set_config" and not (is_plain and call in tree["select_list"]):
-            raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "set_config must be a column of a SELECT without FROM")
+def _is_set_config(node: Node) -> bool:
+    return bool(node.get("function_name", "").lower() == "set_config")
 
 
 def _type_row(pg_type: PgType) -> tuple[object, ...]:
@@ -179,5 +191,5 @@ def _constant(value: str | list[str | None] | None) -> str:
 
 
 def _field(name: str, source: DuckDBPyType) -> Field:
-    special = "char" if source.id == "enum" else {"UINTEGER": "oid", "UINTEGER[]": "_oid"}.get(str(source))
+    special = _SPECIAL_TYPES.get(re.sub(r"^ENUM\(.*\)", "_char", str(source)))
     return Field(name=name, type=TYPES[special], source=source) if special else field_of(name, source)

@@ -1,16 +1,18 @@
-"""The objects of ``schema.sql``, and which queries are for the catalog."""
+"""The objects of the catalog, and which queries are for the catalog."""
 
 import re
 from functools import cache
 from importlib.resources import files
 from typing import Final
 
+from ottla.analytics.postgres.catalog.generated import RELATION_OIDS, generated_statements
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.tokens import split_statements, text_of
 from ottla.analytics.postgres.statements.trees import Node, find, paths
 
 _DEFINITIONS: Final = split_statements(files(__package__).joinpath("schema.sql").read_text(encoding="utf-8"))
-STATEMENTS: Final = {tokens[2].value: text_of(tokens) for tokens in _DEFINITIONS}
+_WRITTEN: Final = {tokens[2].value: text_of(tokens) for tokens in _DEFINITIONS}
+STATEMENTS: Final = _WRITTEN | generated_statements(_WRITTEN)
 """The CREATE statement of each object."""
 OID_TYPES: Final = ("regclass", "regtype", "regnamespace")
 _SESSION_NAMES: Final = frozenset({*STATEMENTS, *OID_TYPES, "current_setting", "set_config"})
@@ -22,12 +24,12 @@ def needed_by(text: str) -> list[str]:
 
 
 def catalog_name(table: Node) -> str | None:
-    """Return the name that a table has in ``schema.sql``, or None if it is not one of the catalog."""
+    """Return the name that a table has in ``STATEMENTS``, or None if it is not one of the catalog."""
     schema = table["schema_name"].lower()
     name: str = table["table_name"].lower()
     if schema == "information_schema":
         return f"information_schema_{name}"
-    if schema == "pg_catalog" or (not schema and name.startswith("pg_") and name in STATEMENTS):
+    if schema == "pg_catalog" or (not schema and name.startswith("pg_") and name in RELATION_OIDS):
         return name
     return None
 
@@ -63,5 +65,7 @@ def _mentioned(text: str) -> list[str]:
 
 @cache
 def _with_dependencies(name: str) -> list[str]:
-    others = [other for other in _mentioned(STATEMENTS[name]) if other != name]
+    # A name behind ``system.main.`` is DuckDB's own.
+    text = re.sub(r"system\.main\.\w+", "", STATEMENTS[name])
+    others = [other for other in _mentioned(text) if other != name]
     return [*needed_by(" ".join(others)), name]

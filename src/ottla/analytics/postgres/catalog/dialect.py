@@ -3,23 +3,18 @@
 import re
 from typing import Final
 
-from ottla.analytics.postgres.catalog.definitions import OID_TYPES, STATEMENTS, catalog_name
+from ottla.analytics.postgres.catalog.definitions import OID_TYPES, catalog_name
+from ottla.analytics.postgres.catalog.generated import REGPROC_COLUMNS, RELATION_OIDS
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.compatibility import with_like_escape
-from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, transform
+from ottla.analytics.postgres.statements.queries import SCALAR_FUNCTIONS
+from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, find, transform
 from ottla.analytics.postgres.values.arrays import parse_array
 
 _TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR", "jsonb": "JSON"}
 _FUNCTIONS: Final = {"json_build_object": "json_object", "~": "regexp_matches", "/": "divide"}
-# These occur only in conditions on pg_description and pg_depend.
-_CATALOG_OIDS: Final = {
-    "pg_type": 1247,
-    "pg_proc": 1255,
-    "pg_class": 1259,
-    "pg_constraint": 2606,
-    "pg_namespace": 2615,
-    "pg_extension": 3079,
-}
+_VALUE_FUNCTIONS: Final = ("generate_series", "unnest")
+"""The table functions with one column, which has the name of their alias."""
 
 
 def with_column_names(node: Node) -> Node:
@@ -35,6 +30,10 @@ def _implicit_alias(expression: Node) -> str:
     match expression:
         case {"class": "FUNCTION", "is_operator": False, "function_name": str(name)}:
             return "count" if name == "count_star" else name
+        case {"class": "WINDOW", "function_name": str(name)}:
+            return name
+        case {"type": "OPERATOR_COALESCE"}:
+            return "coalesce"
         case {"class": "CAST", "child": {"column_names": [*_, str(name)]}}:
             return name
         case {"class": "CAST", "child": child}:
@@ -71,14 +70,30 @@ class Dialect:
         match node:
             case {"type": "BASE_TABLE"}:
                 return _table(node)
+            case {"type": "TABLE_FUNCTION"}:
+                return self._table_function(node)
             case {"class": "TYPE", "type_name": str(name)}:
                 return _renamed(node, "type_name", _TYPES.get(name.lower(), name))
             case {"class": _, "alias": alias}:
                 return self._expression(with_like_escape(node, self._parser)) | {"alias": alias}
         return node
 
+    def _table_function(self, table: Node) -> Node:
+        """Name a single column after its table, and give a function that returns one value a table of one row."""
+        name = table["function"]["function_name"].lower()
+        alias = table["alias"] or name
+        names = {"alias": alias, "column_name_alias": table["column_name_alias"] or [alias]}
+        if name in SCALAR_FUNCTIONS:
+            row: Node = self._parser.query("FROM (SELECT $value)", value=table["function"])["from_table"]
+            return row | names
+        return table | names if name in _VALUE_FUNCTIONS else table
+
     def _expression(self, node: Node) -> Node:
         match node:
+            case {"class": "COMPARISON", "left": {"column_names": [*_, name]}, "right": right} if (
+                name in REGPROC_COLUMNS and constant_text(right) == "0"
+            ):
+                return node | {"right": self._parser.string("-")}
             case {"class": "COLUMN_REF", "column_names": ["pg_catalog" | "information_schema", *names]} if names:
                 return node | {"column_names": names}
             case {"class": "COLLATE", "child": dict(child), "collation": "pg_catalog.default" | "default"}:
@@ -91,7 +106,7 @@ class Dialect:
                 return self._parser.expression("unnest($items)", items=self._list(items))
             case {"class": "FUNCTION", "function_name": name} if name in _FUNCTIONS:
                 return _renamed(node, "function_name", _FUNCTIONS[name]) | {"is_operator": False}
-            case {"function_name": name, "schema": "pg_catalog" | "information_schema"}:
+            case {"function_name": name, "schema": schema} if schema.lower() in ("pg_catalog", "information_schema"):
                 return _renamed(node, "function_name", name)
         return node
 
@@ -99,12 +114,15 @@ class Dialect:
         kind = _cast_type(cast)
         child = cast["child"]
         constant = (constant_text(child) or "").removeprefix("pg_catalog.")
+        if kind == "list" and any(name["type_name"].lower() in OID_TYPES for name in find(cast["type_expr"], "TYPE")):
+            # Only columns of empty relations are such lists, so there are no names to look up.
+            return self._parser.expression("$oids::UINTEGER[]", oids=self._list(child))
         if kind == "list":
             return cast | {"child": self._list(child)}
         if kind == "regproc":
             return self._parser.expression("replace($name::TEXT, 'pg_catalog.', '')", name=child)
-        if kind == "regclass" and constant in _CATALOG_OIDS:
-            return self._parser.expression(f"{_CATALOG_OIDS[constant]}::UINTEGER")
+        if kind == "regclass" and constant in RELATION_OIDS:
+            return self._parser.expression(f"{RELATION_OIDS[constant]}::UINTEGER")
         if kind in OID_TYPES:
             unknown = f"error('{kind} \"' || $name::TEXT || '\" does not exist')"
             template = f"coalesce(TRY_CAST($name AS UINTEGER), to_{kind}($name::TEXT), {unknown})"
@@ -125,7 +143,7 @@ def _table(table: Node) -> Node:
     name = catalog_name(table)
     if name is None:
         return table
-    if name not in STATEMENTS:
+    if name not in RELATION_OIDS:
         message = f'relation "{table["schema_name"]}.{table["table_name"]}" does not exist'
         raise PostgresError(SqlState.UNDEFINED_TABLE, message)
     unqualified = {"schema_name": "", "catalog_name": "", "table_name": name, "qualified_name": {"path": [name]}}
