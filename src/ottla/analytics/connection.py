@@ -244,6 +244,7 @@ class Connection:
         """Run a statement that may have effects, and store its rows."""
         output = self._session.submit(statement, "stored")
         statement.stored_rows = output.store()
+        statement.execution.is_repeatable = False
         statement.verify()
         return output.columns
 

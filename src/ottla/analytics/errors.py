@@ -31,6 +31,10 @@ class TopicChangedError(AnalyticsError):
         return f"topic {self.topic} changed during the statement: {self.reason}; run the statement again"
 
 
+class CompactedError(TopicChangedError):
+    """Compaction may have changed the result of a run. The session repeats the statement if it still can."""
+
+
 class IncompleteHistoryError(AnalyticsError):
     """Retention or compaction may have removed records that a topic had at the time of ``as_of``."""
 

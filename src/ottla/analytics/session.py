@@ -21,7 +21,7 @@ from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.engines import engine_for
 from ottla.analytics.engines.interface import Form, Output
-from ottla.analytics.errors import AnalyticsError, BadRecordError
+from ottla.analytics.errors import AnalyticsError, BadRecordError, CompactedError
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
 from ottla.analytics.settings import ClientSettings, TableSettings
@@ -64,18 +64,21 @@ class Session:
         """End the current run, and begin one with ``action``. Repeat it if the statement's tables have to change."""
 
         def attempts() -> T:
+            repeats = 0
             while True:
                 self._end_run()
                 self.catalog.statement = statement
-                statement.restart()
+                statement.restart(repeats)
                 try:
                     self.catalog.adapt_views()
                     value = action()
                 except Exception as error:
                     cause = self._fail(error)
+                    repeats += isinstance(cause, CompactedError)
                     if self._can_repeat(cause):
                         continue
                     raise self._explained(cause) from cause.__cause__
+                statement.execution.is_repeatable = False
                 if not keep_open:
                     self._end_run()
                 return value
@@ -157,6 +160,8 @@ class Session:
     def _can_repeat(self, error: Exception) -> bool:
         if isinstance(error, duckdb.CatalogException):
             return self.catalog.declare_missing(error)
+        if isinstance(error, CompactedError):
+            return self.catalog.statement.execution.is_repeatable
         return isinstance(error, WiderColumnsError | OutdatedViewError)
 
     def _explained(self, error: Exception) -> Exception:

@@ -1,14 +1,19 @@
 """One SQL statement, and the topics that it has opened."""
 
+from typing import Final
+
 from ottla.analytics.database import Parameters
 from ottla.analytics.engines.interface import Handle
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.table import Table
 
+REPEATS_MAX: Final = 5
+"""How often compaction can restart a statement before it has a result."""
+
 
 class Statement:
-    """A statement can run several times. Each run has its own ``execution``, and all read the same offsets."""
+    """A statement can run several times. Each run has its own ``execution``, and all read the same extents."""
 
     def __init__(self, cluster: Cluster, text: str, parameters: Parameters = None) -> None:
         self.text = text
@@ -19,14 +24,15 @@ class Statement:
         """The result of a statement that must run only once, because it is not a plain query."""
         self._is_interrupted = False
 
-    def restart(self) -> None:
-        """Begin another run."""
+    def restart(self, repeats: int) -> None:
+        """Begin another run, after ``repeats`` that compaction has ended."""
         if self.stored_rows is None:
             self.execution = Execution(self.execution.cluster)
         self.execution.is_cancelled = self._is_interrupted
         self.execution.check_cancelled()
+        self.execution.is_repeatable = repeats < REPEATS_MAX
         for table in self.tables.values():
-            table.readers.clear()
+            table.restart()
 
     def interrupt(self) -> None:
         """Cancel the current run and all later ones."""

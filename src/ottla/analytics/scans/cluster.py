@@ -34,6 +34,22 @@ class Snapshot(Struct, frozen=True, kw_only=True):
     topic_id: Uuid
     ranges: Ranges
 
+    def followed_by(self, added: "Snapshot") -> "Snapshot":
+        """Return this snapshot together with the result of ``snapshot_after``."""
+        ranges = {
+            partition: range(self.ranges.get(partition, offsets).start, offsets.stop)
+            for partition, offsets in added.ranges.items()
+        }
+        return Snapshot(topic=self.topic, topic_id=self.topic_id, ranges=ranges)
+
+
+class Cleaning(Struct, frozen=True, kw_only=True):
+    """How a topic is compacted. The defaults are the worst case, for a user who may not see its configuration."""
+
+    is_enabled: bool = True
+    min_compaction_lag_ms: int = 0
+    delete_retention_ms: int = 0
+
 
 class Cluster:
     """Looks up topics and offsets. The coroutines run in ``portal``."""
@@ -66,6 +82,19 @@ class Cluster:
         ranges = {partition: range(starts[partition].offset, ends[partition].offset) for partition in sorted(ends)}
         return Snapshot(topic=topic, topic_id=metadata.topic_id, ranges=ranges)
 
+    async def snapshot_after(self, earlier: Snapshot) -> Snapshot:
+        """Return the offsets that a topic has gained since a snapshot. Raises ``TopicChangedError``."""
+        try:
+            present = await self.snapshot(earlier.topic)
+        except UnknownTopicError:
+            raise TopicChangedError(earlier.topic, "it was deleted") from None
+        if present.topic_id != earlier.topic_id:
+            raise TopicChangedError(earlier.topic, "it was deleted")
+        ranges = dict(present.ranges)
+        for partition, offsets in earlier.ranges.items():
+            ranges[partition] = range(offsets.stop, max(offsets.stop, present.ranges.get(partition, offsets).stop))
+        return Snapshot(topic=earlier.topic, topic_id=earlier.topic_id, ranges=ranges)
+
     async def first_offsets_since(self, snapshot: Snapshot, partitions: Iterable[int], time_ms: int) -> dict[int, int]:
         """Return for each partition an offset before which all records of the snapshot are older than a time."""
         try:
@@ -96,13 +125,16 @@ class Cluster:
         if metadata is None or metadata.topic_id != snapshot.topic_id:
             raise TopicChangedError(snapshot.topic, "it was deleted")
 
-    async def compaction_lag_ms(self, topic: str) -> int:
-        """Return the topic's ``min.compaction.lag.ms``, or 0 if the user may not see it."""
+    async def cleaning(self, topic: str) -> Cleaning:
         try:
             config = {entry.name: entry.value for entry in await self._admin.describe_config(topic)}
-        except AuthorizationError:
-            return 0
-        return int(config.get("min.compaction.lag.ms") or 0)
+        except (AuthorizationError, UnknownTopicError):
+            return Cleaning()
+        return Cleaning(
+            is_enabled="compact" in (config.get("cleanup.policy") or "compact"),
+            min_compaction_lag_ms=int(config.get("min.compaction.lag.ms") or 0),
+            delete_retention_ms=int(config.get("delete.retention.ms") or 0),
+        )
 
     async def _may_have_since(self, topic: str, partition: int, time_ms: int) -> bool:
         """Return False if a partition certainly has no record at or after a time.

@@ -36,6 +36,8 @@ class Execution:
         self.cleanup = ExitStack()
         """Closes the consumers of scans that DuckDB has not read to the end."""
         self.is_cancelled = False
+        self.is_repeatable = False
+        """Whether ``CompactedError`` starts another run: this one has not returned rows, or had an effect."""
         self._skipped: defaultdict[tuple[str, int, int], int] = defaultdict(int)
         """Bitmaps of offsets by topic, partition and block, so that a record counts once in any number of scans."""
         self._lock = threading.Lock()

@@ -2,7 +2,7 @@
 
 import time
 from collections import defaultdict
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 
 from msgspec import Struct
 
@@ -16,6 +16,8 @@ class Plan(Struct, frozen=True, kw_only=True):
 
     ranges: Ranges
     gapless: frozenset[int] = frozenset()
+    passed_over: Ranges = {}
+    """The offsets of a compacted topic before those found by time. They may have had records that match."""
 
 
 async def plan_scan(cluster: Cluster, snapshot: Snapshot, condition: Condition | None, history_ms: int | None) -> Plan:
@@ -29,9 +31,10 @@ async def plan_scan(cluster: Cluster, snapshot: Snapshot, condition: Condition |
         if limits is not None:
             bounds[partition] = limits
     ranges = await _ranges(cluster, snapshot, bounds)
+    passed_over = await _passed_over(cluster, snapshot, bounds, ranges)
     if history_ms is None:
-        return Plan(ranges=ranges)
-    gapless = await _overwritten_partitions(cluster, snapshot, ranges, history_ms)
+        return Plan(ranges=ranges, passed_over=passed_over)
+    gapless = await overwritten_partitions(cluster, snapshot, ranges, history_ms)
     for partition, offsets in ranges.items():
         log_start = snapshot.ranges[partition].start
         if max(bounds[partition].start, 0) < log_start == offsets.start:
@@ -40,7 +43,7 @@ async def plan_scan(cluster: Cluster, snapshot: Snapshot, condition: Condition |
         if partition in gapless and offsets.start > log_start:
             # A lookup by time passes over a gap that is directly before the offset that it finds.
             ranges[partition] = range(offsets.start - 1, offsets.stop)
-    return Plan(ranges=ranges, gapless=gapless)
+    return Plan(ranges=ranges, gapless=gapless, passed_over=passed_over)
 
 
 async def _ranges(cluster: Cluster, snapshot: Snapshot, bounds: Mapping[int, Bounds]) -> dict[int, range]:
@@ -59,9 +62,23 @@ async def _ranges(cluster: Cluster, snapshot: Snapshot, bounds: Mapping[int, Bou
     return ranges
 
 
-async def _overwritten_partitions(cluster: Cluster, snapshot: Snapshot, ranges: Ranges, time_ms: int) -> frozenset[int]:
+async def _passed_over(cluster: Cluster, snapshot: Snapshot, bounds: Mapping[int, Bounds], ranges: Ranges) -> Ranges:
+    passed_over = {}
+    for partition, offsets in ranges.items():
+        start = max(snapshot.ranges[partition].start, bounds[partition].start)
+        if before := range(start, min(offsets.start, offsets.stop)):
+            passed_over[partition] = before
+    return passed_over if passed_over and (await cluster.cleaning(snapshot.topic)).is_enabled else {}
+
+
+async def overwritten_partitions(
+    cluster: Cluster, snapshot: Snapshot, partitions: Iterable[int], time_ms: int
+) -> frozenset[int]:
     """Return the partitions in which compaction can have replaced records with those from after a time."""
-    if time.time() * 1000 - await cluster.compaction_lag_ms(snapshot.topic) <= time_ms:
+    lag_ms = (await cluster.cleaning(snapshot.topic)).min_compaction_lag_ms
+    # Without a lag, the cleaner also takes records from the future.
+    if lag_ms and time.time() * 1000 - lag_ms <= time_ms:
         return frozenset()
-    later = await cluster.first_offsets_since(snapshot, ranges, time_ms + 1)
-    return frozenset(partition for partition, offset in later.items() if offset < snapshot.ranges[partition].stop)
+    present = snapshot.followed_by(await cluster.snapshot_after(snapshot))
+    later = await cluster.first_offsets_since(present, partitions, time_ms + 1)
+    return frozenset(partition for partition, offset in later.items() if offset < present.ranges[partition].stop)

@@ -9,6 +9,7 @@ import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
 from typing import Final
+from zlib import crc32
 
 from msgspec import Struct
 
@@ -39,10 +40,10 @@ CHUNK_BYTES_MAX: Final = 2 * 1024 * 1024
 
 
 class Coverage(Struct, kw_only=True):
-    """The offsets of a partition that a reader has passed, and the number of records among them."""
+    """The offsets of a partition that a reader has passed, and a checksum of those that have a record."""
 
     offsets: range
-    records: int = 0
+    checksum: int = 0
     is_compacted: bool = False
 
 
@@ -57,6 +58,11 @@ class Reader:
         self._consumer: Consumer[bytes, bytes] | None = None
         self._read: RangeRead | None = None
         self.coverage = {partition: Coverage(offsets=offsets[:0]) for partition, offsets in self._remaining.items()}
+
+    @property
+    def compacted(self) -> set[int]:
+        """The partitions in which the reader has found gaps."""
+        return {partition for partition, coverage in self.coverage.items() if coverage.is_compacted}
 
     def chunks(self) -> Iterator[list[RecordBatch]]:
         """Yield lists of batches to decode together. The first ones are small, for statements with a LIMIT."""
@@ -109,7 +115,7 @@ class Reader:
         self._execution.record_progress(read=end - fetched.offset)
         for batch in iter_batches(fetched):
             coverage.offsets = range(wanted.start, batch.next_offset)
-            coverage.records += len(batch)
+            coverage.checksum = crc32(batch.offsets, coverage.checksum)
             yield batch
         coverage.offsets = range(wanted.start, end)
         if end == wanted.stop:

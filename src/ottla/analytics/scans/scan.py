@@ -1,6 +1,7 @@
 """One pass over a topic: fetches the planned offsets, and yields the requested columns of the matching records."""
 
-from collections.abc import Callable, Iterator, Sequence
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence, Set
 from functools import cache
 from typing import Final
 
@@ -8,9 +9,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from ottla.analytics.decoding import WiderColumnsError
-from ottla.analytics.errors import BadRecordError, IncompleteHistoryError
+from ottla.analytics.errors import BadRecordError, CompactedError, IncompleteHistoryError
 from ottla.analytics.scans import latest
 from ottla.analytics.scans.execution import Execution
+from ottla.analytics.scans.extent import Gaps
 from ottla.analytics.scans.metadata import (
     HEADERS,
     OFFSET,
@@ -20,7 +22,7 @@ from ottla.analytics.scans.metadata import (
     positions_of,
     without_erasures,
 )
-from ottla.analytics.scans.planning import Plan, plan_scan
+from ottla.analytics.scans.planning import Plan, overwritten_partitions, plan_scan
 from ottla.analytics.scans.predicates import And, Between, Condition, matches
 from ottla.analytics.scans.reader import Reader
 from ottla.analytics.scans.table import Table
@@ -29,6 +31,8 @@ from ottla.client import RecordBatch
 
 QUICK_WIDENINGS_MAX: Final = 2
 """After this many restarts of a statement for wider columns, a scan looks at all its records before the next."""
+CLEANING_SECONDS_MAX: Final = 3600
+"""``delete.retention.ms`` counts from the start of a cleaning, which may remove the tombstone's record much later."""
 
 OnBad = Callable[[BadRecordError], None]
 
@@ -52,20 +56,38 @@ class Scan:
         self._settings = settings
         self._schema = schema
         self._changes = changes
+        self._history_ms = None if settings.partial_history else settings.as_of_ms
         if settings.as_of_ms is not None:
             conditions = [*conditions, Between(column=TIMESTAMP.name, stop=settings.as_of_ms + 1)]
         self._condition = And(terms=conditions) if conditions else None
 
     def batches(self) -> Iterator[pa.RecordBatch]:
-        snapshot = self._table.snapshot
-        history_ms = None if self._settings.partial_history else self._settings.as_of_ms
-        plan = self._execution.request(plan_scan(self._execution.cluster, snapshot, self._condition, history_ms))
-        reader = Reader(self._execution, snapshot, plan.ranges)
+        began = time.monotonic()
+        extent = self._table.extent
+        readers: list[Reader] = []
+        while (part := extent.part(len(readers))) is not None:
+            # Only the first part begins at the log start offsets.
+            history_ms = None if readers else self._history_ms
+            plan = self._execution.request(plan_scan(self._execution.cluster, part, self._condition, history_ms))
+            reader = Reader(self._execution, part, plan.ranges)
+            readers.append(reader)
+            yield from self._read(plan, reader)
+            extent.cover(self._execution, _gaps(plan, reader))
+        compacted = {partition for reader in readers for partition in reader.compacted}
+        if compacted and self._history_ms is not None:
+            # Later records may have arrived since the plan, or have outlived ``min.compaction.lag.ms``.
+            snapshot = self._table.snapshot
+            overwritten = overwritten_partitions(self._execution.cluster, snapshot, compacted, self._history_ms)
+            self._check_history(self._execution.request(overwritten))
+        if compacted and self._changes:
+            self._check_tombstones(readers, compacted, time.monotonic() - began)
+
+    def _read(self, plan: Plan, reader: Reader) -> Iterator[pa.RecordBatch]:
         self._table.readers.append(reader)
         chunks = reader.chunks()
         try:
             for chunk in chunks:
-                self._check_history(plan, reader)
+                self._check_history(plan.gapless & reader.compacted)
                 rows = self._rows(chunk)
                 if rows is not None:
                     yield rows
@@ -74,13 +96,28 @@ class Scan:
                 for chunk in chunks:
                     error.decoder = error.decoder.widened(chunk)
             raise
-        self._check_history(plan, reader)
+        self._check_history(plan.gapless & reader.compacted)
 
-    def _check_history(self, plan: Plan, reader: Reader) -> None:
-        for partition in plan.gapless & reader.coverage.keys():
-            if reader.coverage[partition].is_compacted:
-                reason = f"compaction may have replaced records of partition {partition} with later ones"
-                raise IncompleteHistoryError(self._table.snapshot.topic, reason)
+    def _check_history(self, overwritten: Collection[int]) -> None:
+        if overwritten:
+            reason = f"compaction may have replaced records of partition {min(overwritten)} with later ones"
+            raise IncompleteHistoryError(self._table.snapshot.topic, reason)
+
+    def _check_tombstones(self, readers: Sequence[Reader], compacted: Set[int], seconds: float) -> None:
+        """Raise if the scan may have read a record, and missed its tombstone, which has expired meanwhile.
+
+        The cleaner removes a record before its tombstone, so none is missed if all records that were read still exist.
+        """
+        topic = self._table.snapshot.topic
+        cleaning = self._execution.request(self._execution.cluster.cleaning(topic))
+        if seconds + CLEANING_SECONDS_MAX < cleaning.delete_retention_ms / 1000:
+            return
+        for reader in readers:
+            for partition in compacted & reader.coverage.keys():
+                coverage = reader.coverage[partition]
+                if not self._table.still_has(self._execution, partition, coverage.offsets, coverage.checksum):
+                    reason = "it was compacted, and tombstones may have expired unread (delete.retention.ms)"
+                    raise CompactedError(topic, reason)
 
     def _rows(self, chunk: Sequence[RecordBatch]) -> pa.RecordBatch | None:
         # In a ``latest`` view, the tombstone of an erasure deletes the row, like any other.
@@ -127,6 +164,14 @@ class Scan:
         if not self._settings.skip_bad_records:
             raise error
         self._execution.record_skipped(error)
+
+
+def _gaps(plan: Plan, reader: Reader) -> list[Gaps]:
+    gaps = [Gaps(partition, offsets, None) for partition, offsets in plan.passed_over.items()]
+    for partition in reader.compacted:
+        coverage = reader.coverage[partition]
+        gaps.append(Gaps(partition, coverage.offsets, coverage.checksum))
+    return gaps
 
 
 def _places(metadata: pa.RecordBatch) -> Iterator[tuple[int, int]]:

@@ -3,9 +3,10 @@
 from collections import defaultdict
 
 from ottla.analytics.decoding import TopicDecoder
-from ottla.analytics.errors import TopicChangedError
+from ottla.analytics.errors import CompactedError
 from ottla.analytics.scans.cluster import Snapshot
 from ottla.analytics.scans.execution import Execution
+from ottla.analytics.scans.extent import Extent
 from ottla.analytics.scans.reader import Reader
 from ottla.analytics.settings import TableSettings
 
@@ -15,6 +16,7 @@ class Table:
 
     def __init__(self, snapshot: Snapshot, decoder: TopicDecoder, *, is_sampled: bool) -> None:
         self.snapshot = snapshot
+        self.extent = Extent(snapshot)
         self.decoder = decoder
         self.is_sampled = is_sampled
         """Whether the decoder has seen only some of the records."""
@@ -23,23 +25,37 @@ class Table:
         self.readers: list[Reader] = []
         """The readers of the statement's current run."""
 
-    def verify_scans_agree(self, execution: Execution) -> None:
-        """Raise ``TopicChangedError`` if compaction has removed records between two scans.
+    def restart(self) -> None:
+        """Begin another run of the statement."""
+        self.readers.clear()
+        self.extent.restart()
 
-        Records only disappear. So scans agree if they counted the same records in the same offsets, or else if each
-        count is still right.
+    def verify_scans_agree(self, execution: Execution) -> None:
+        """Raise ``CompactedError`` if compaction has removed records between two scans.
+
+        Records only disappear. So scans agree if they found the same records in the same offsets, or else if all
+        their records still exist.
         """
         by_partition = defaultdict(list)
         for reader in self.readers:
             for partition, coverage in reader.coverage.items():
                 by_partition[partition].append(coverage)
         for partition, scans in by_partition.items():
-            counts = {(scan.offsets, scan.records) for scan in scans if scan.offsets}
-            if len(counts) < 2 or not any(scan.is_compacted for scan in scans):
+            if not any(scan.is_compacted for scan in scans):
                 continue
-            for offsets, records in counts:
-                if sum(map(len, Reader(execution, self.snapshot, {partition: offsets}).batches())) != records:
-                    raise TopicChangedError(self.snapshot.topic, "it was compacted between two scans")
+            found = {(scan.offsets, scan.checksum) for scan in scans if scan.offsets}
+            for offsets, checksum in found:
+                others = (other for other, _ in found - {(offsets, checksum)})
+                overlaps = any(other.start < offsets.stop and offsets.start < other.stop for other in others)
+                if overlaps and not self.still_has(execution, partition, offsets, checksum):
+                    raise CompactedError(self.snapshot.topic, "it was compacted between two scans")
+
+    def still_has(self, execution: Execution, partition: int, offsets: range, checksum: int) -> bool:
+        """Fetch offsets again, and return True if they have the records of an earlier ``Coverage``."""
+        reader = Reader(execution, self.snapshot, {partition: offsets})
+        for _ in reader.batches():
+            pass
+        return reader.coverage[partition].checksum == checksum
 
 
 def open_table(execution: Execution, topic: str, settings: TableSettings, previous: Table | None) -> Table:
