@@ -169,6 +169,8 @@ class Session:
             return BadRecordError(
                 error.topic, error.partition, error.offset, f"{error.reason}; {_WIDER_COLUMNS_ADVICE}"
             )
+        if isinstance(error, duckdb.BinderException) and (key_error := self.catalog.statement.key_error()):
+            return key_error
         if isinstance(error, duckdb.Error):
             return self.catalog.explain(error)
         return error

@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from ottla.analytics.database import Parameters
+from ottla.analytics.database import Parameters, words_of
 from ottla.analytics.engines.interface import Handle
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import Execution
@@ -38,6 +38,11 @@ class Statement:
         """Cancel the current run and all later ones."""
         self._is_interrupted = True
         self.execution.is_cancelled = True
+
+    def key_error(self) -> Exception | None:
+        """Return why keys that the statement names cannot be decoded. Their column then has the wrong type."""
+        errors = (table.decoder.key_error for table in self.tables.values())
+        return next(filter(None, errors), None) if "_key" in words_of(self.text) else None
 
     def verify(self) -> None:
         """Raise ``TopicChangedError`` if the scans of the finished run saw different records."""

@@ -150,6 +150,14 @@ def test_keys_become_blobs_if_one_does_not_have_the_binary_format_of_the_sample(
     assert (table.values("_key"), table.bad) == ([sampled, b"\xff"], {})
 
 
+@pytest.mark.parametrize(
+    ("key", "kind", "number"),
+    [(b"ABCD", pa.int32(), 1094861636), (b"1234", pa.int32(), 1234), (b"AABCDEFG", pa.float64(), 2262150.5333640906)],
+)
+def test_a_declared_number_is_read_from_printable_bytes(key, kind, number):
+    assert Table([Sent(b"{}", key)], declared={"_key": kind}).values("_key") == [number]
+
+
 def test_a_declared_type_applies_to_the_key_before_a_window():
     records = [Sent(b"{}", struct.pack(">fq", 2.5, 60_000))]
     assert Table(records, declared={"_key": pa.float32()}).texts("_key.key") == ["2.5"]
@@ -160,10 +168,12 @@ def test_an_empty_topic_has_only_the_key():
     assert Table([]).types == {"_key": "VARCHAR"}
 
 
-def test_a_bad_key_drops_the_row_even_if_it_is_not_selected():
+def test_a_bad_key_drops_the_row_only_if_the_key_is_used():
     records = batches([Sent(b"{}", b"a"), Sent(b"{}", b"\xff")], size=1)
     errors = []
-    assert TopicDecoder.infer("orders", records[:1], None).decode(records, [], errors.append).count == 1
+    decoder = TopicDecoder.infer("orders", records[:1], None)
+    assert (decoder.decode(records, [], errors.append).count, errors) == (2, [])
+    assert decoder.decode(records, ["_key"], errors.append).count == 1
     assert errors[0].reason.startswith("key: not valid UTF-8")
 
 

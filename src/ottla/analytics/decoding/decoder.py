@@ -1,6 +1,6 @@
 """The decoder of a topic: its columns, and batches of its records as arrays.
 
-The whole of every record is checked, so the rows of a table do not depend on the columns that a statement selects.
+The whole of every value is checked, whichever of its columns a statement selects. Keys are read only if they are used.
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
@@ -25,12 +25,13 @@ from ottla.analytics.errors import AnalyticsError, BadRecordError
 from ottla.client import RecordBatch
 from ottla.formats.detection.detector import Detected
 from ottla.formats.framing import Part
-from ottla.formats.registry_client import RegistryClient
+from ottla.formats.registry_client import RegistryClient, RegistryClientError
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.types.model import DataType
 
 _INFERRED_RECORDS: Final = 1000
 """Inference is slower than decoding, so it starts with about this many records of a sample."""
+_PART_ERRORS: Final = (AnalyticsError, RegistryClientError)
 _canonical_json: Final = msgspec.json.Encoder(order="sorted", decimal_format="number").encode
 
 
@@ -67,7 +68,9 @@ class TopicDecoder:
     Methods may block on the registry, and raise its ``RegistryClientError``, or ``AnalyticsError``.
     """
 
-    def __init__(self, key: PartDecoder, value: PartDecoder) -> None:
+    def __init__(self, key: PartDecoder, value: PartDecoder, key_error: Exception | None = None) -> None:
+        self.key_error = key_error
+        """Why the keys cannot be decoded. It is raised only for a statement that uses them."""
         self._key = key
         self._value = value
         self._is_unwrapped = changes.is_unwrapped(value.type)
@@ -111,20 +114,28 @@ class TopicDecoder:
     def refreshed(self, sample: Sequence[RecordBatch]) -> "TopicDecoder":
         """Return the decoder with the versions that the registry has now, widened for a new sample."""
         records = Records(sample)
-        key = self._key.widened(records.keys.thinned(_INFERRED_RECORDS))
         value = self._value.widened(records.values.thinned(_INFERRED_RECORDS))
         # Without records, only the subjects can tell the columns. A topic of plain JSON never needs the registry.
-        if self._key.encoding is not None or not records.count:
-            key = key.with_current_versions()
         if self._value.encoding is not None or value.encoding is None:
             value = value.with_current_versions()
-        return self._with(key, value).widened(sample)
+        try:
+            key = self._key.widened(records.keys.thinned(_INFERRED_RECORDS))
+            if self._key.encoding is not None or not records.count:
+                key = key.with_current_versions()
+        except _PART_ERRORS as error:
+            return self._with(self._key, value, error).widened(sample)
+        return self._with(key, value, None).widened(sample)
 
     def widened(self, batches: Sequence[RecordBatch]) -> "TopicDecoder":
         """Return the decoder that all valid records of the batches fit: this one if they already do."""
         records = Records(batches)
         fits = self._json_rows is not None and self._json_rows.read(records, ()) is not None
-        return self._with(self._key.widened(records.keys), self._value if fits else self._value.widened(records.values))
+        value = self._value if fits else self._value.widened(records.values)
+        try:
+            key = self._key if self.key_error else self._key.widened(records.keys)
+        except _PART_ERRORS as error:
+            return self._with(self._key, value, error)
+        return self._with(key, value, self.key_error)
 
     def decode(
         self,
@@ -156,15 +167,18 @@ class TopicDecoder:
         rows = replace(outcome, columns={name: outcome.columns[name] for name in columns})
         return _without(rows, faults) if faults else rows
 
-    def _with(self, key: PartDecoder, value: PartDecoder) -> "TopicDecoder":
-        return self if key is self._key and value is self._value else TopicDecoder(key, value)
+    def _with(self, key: PartDecoder, value: PartDecoder, key_error: Exception | None) -> "TopicDecoder":
+        is_same = key is self._key and value is self._value and key_error is self.key_error
+        return self if is_same else TopicDecoder(key, value, key_error)
 
     def _read(
         self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
     ) -> Decoded | Widening:
         """Return a row for every record, and add the reasons of the bad ones to ``faults``."""
-        if not latest and KEY not in columns and self._key.is_text and records.has_ascii_keys():
+        if not latest and KEY not in columns:
             return self._read_values(records, columns, faults, latest=False)
+        if self.key_error is not None:
+            raise self.key_error
         keys = self._key.read(records.keys)
         if isinstance(keys, Widening):
             return replace(keys, reason=f"key: {keys.reason}")

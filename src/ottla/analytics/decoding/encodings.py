@@ -1,5 +1,6 @@
 """The encoding of a topic's keys or values, from their detected format or declared type, and each record's writer."""
 
+import re
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache
 from typing import Any, Final, NamedTuple, cast
@@ -12,7 +13,7 @@ from ottla.analytics.decoding.columns import STRING, key_type
 from ottla.analytics.decoding.records import Serialized
 from ottla.analytics.decoding.subjects import Subjects
 from ottla.analytics.decoding.writers import SCHEMALESS, Writer, envelope_writer
-from ottla.formats.detection.detector import JSON_ERRORS, Detected, detect, names_schema, no_registry, without_windows
+from ottla.formats.detection.detector import JSON_ERRORS, Detected, Sampled, detect, names_schema, no_registry, without_windows
 from ottla.formats.detection.keys import PRIMITIVES
 from ottla.formats.framing import FRAME_BYTES, has_schema_header
 from ottla.formats.types.conversion import unchanged
@@ -21,6 +22,9 @@ from ottla.records.columns import has_null, indexes_by_value, take
 
 TEXT: Final = Writer(type=STRING, format="UTF-8", parse=bytes.decode)
 BINARY: Final = Writer(type=DataType("bytes"), format="binary", parse=unchanged)
+_INTEGER_BYTES: Final = 4
+_NUMBER_BYTES: Final[Mapping[Kind, int]] = {"int32": 4, "float32": 4, "int64": 8, "float64": 8}
+_NUMERAL: Final = re.compile(rb"[-+\d.eE\s]+")
 _NO_REGISTRY: Final = "no schema registry is configured"
 _PRIMITIVE_WRITERS: Final[Mapping[str, Writer]] = {
     kind: Writer(type=DataType(cast(Kind, kind)), format=f"big-endian {kind}", parse=serde.deserialize)
@@ -76,6 +80,8 @@ def detect_format(sample: Serialized, subjects: Subjects | None, declared: DataT
         return Detected("binary")
     records = sample.present()
     detected = detect(sample.part, records, no_registry if subjects is None else subjects.matches)
+    if detected.name == "text" and declared is not None and _are_binary_numbers(records, declared):
+        return Detected("int32" if len(records[0].data) == _INTEGER_BYTES else "int64")
     if detected.name == "unknown schema":
         named = (one for one in without_windows(records, detected.window) if names_schema(sample.part, *one))
         raise SchemasMissingError(_NO_REGISTRY if subjects is None else subjects.mismatch(*next(named)))
@@ -121,6 +127,12 @@ def split_by_writer(encoding: Encoding, records: Serialized, reject: Reject) -> 
     if has_schema_header(records.part, headers):
         return _split_each(indexes, lambda index: encoding.locate(data[index], headers[index]), reject)
     return _split_by_prefix(encoding, data, reject)
+
+
+def _are_binary_numbers(records: Sequence[Sampled], declared: DataType) -> bool:
+    """Return True if text has the size of a declared number, but not its digits: 1094861636 is ``ABCD``."""
+    size = _NUMBER_BYTES.get(declared.kind)
+    return all(len(data) == size for data, _ in records) and not any(_NUMERAL.fullmatch(data) for data, _ in records)
 
 
 def _split_by_prefix(subjects: Subjects, data: Sequence[Any], reject: Reject) -> list[Payloads]:

@@ -66,10 +66,6 @@ class Records:
     def values(self) -> Serialized:
         return self._serialized("value", (batch.values for batch in self._batches))
 
-    def has_ascii_keys(self) -> bool:
-        """Return True if all keys are ASCII or null, without making an object of each."""
-        return all(data.isascii() for data, _ in (batch.keys.joined() for batch in self._batches))
-
     def value_array(self) -> pa.Array:
         """Return the values as one binary array."""
         if self.count <= _SMALL_BATCH_RECORDS * len(self._batches):

@@ -1,7 +1,7 @@
 """One pass over a topic: fetches the planned offsets, and yields the requested columns of the matching records."""
 
 import time
-from collections.abc import Callable, Collection, Iterator, Sequence, Set
+from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache
 from typing import Final
 
@@ -9,6 +9,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.decoding.columns import KEY
 from ottla.analytics.errors import BadRecordError, CompactedError, IncompleteHistoryError
 from ottla.analytics.scans import latest
 from ottla.analytics.scans.execution import Execution
@@ -103,7 +104,7 @@ class Scan:
             reason = f"compaction may have replaced records of partition {min(overwritten)} with later ones"
             raise IncompleteHistoryError(self._table.snapshot.topic, reason)
 
-    def _check_tombstones(self, readers: Sequence[Reader], compacted: Set[int], seconds: float) -> None:
+    def _check_tombstones(self, readers: Sequence[Reader], compacted: set[int], seconds: float) -> None:
         """Raise if the scan may have read a record, and missed its tombstone, which has expired meanwhile.
 
         The cleaner removes a record before its tombstone, so none is missed if all records that were read still exist.
@@ -148,7 +149,11 @@ class Scan:
 
     def _decoded_names(self) -> list[str]:
         schema = self._decoder.latest_schema if self._changes else self._decoder.schema
-        return [name for name in self._schema.names if name in schema.names]
+        names = [name for name in self._schema.names if name in schema.names]
+        # Skipping drops the same rows whichever columns a statement selects.
+        if self._settings.skip_bad_records and self._decoder.key_error is None and KEY not in names:
+            names.append(KEY)
+        return names
 
     def _bad_record_handler(self, selected: pa.RecordBatch) -> OnBad:
         """Return a handler that ignores the records outside the conditions, as if they had not been fetched."""
