@@ -24,7 +24,7 @@ class Statement:
         """The result of a statement that must run only once, because it is not a plain query."""
         self._is_interrupted = False
 
-    def restart(self, repeats: int) -> None:
+    def restart(self, repeats: int = 0) -> None:
         """Begin another run, after ``repeats`` that compaction has ended."""
         if self.stored_rows is None:
             self.execution = Execution(self.execution.cluster)
