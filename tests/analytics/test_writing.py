@@ -111,8 +111,7 @@ def test_every_type_reads_back_equal(db: Connection, make_ottla_topic, form: str
         ("json-schema", "['inf'::DOUBLE] AS a", "field a: JSON has no inf"),
         ("avro", "'infinity'::DATE AS a", "column 'a': .* years 1 to 9999"),
         ("avro", "TIME '24:00:00' AS a", "column 'a'"),
-        ("avro", "'2026-01-01 00:00:00.000000001'::TIMESTAMP_NS AS a", "column 'a': .* lose data"),
-        ("avro", "INTERVAL 1 DAY AS a", "column 'a': .* not supported"),
+        ("avro", "union_value(n := 1) AS a", "column 'a': .* not supported"),
         ("avro", "count(*)", "count_star.* AS"),
         ("json", "1 AS a, 2 AS A", "2 columns named 'a'"),
         ("json", "1 AS a, 2 AS _timestamp", "_timestamp must be a timestamp"),
@@ -129,6 +128,51 @@ def test_what_a_format_would_change_is_refused_and_leaves_no_schema(
     with pytest.raises(AnalyticsError, match=message):
         db.sql(f"SELECT {columns}").to_topic(topic, format=form)
     assert RegistryClient(registry_url).qualified_subjects(f"{topic}-value") == []
+
+
+@pytest.mark.parametrize("form", FORMATS)
+def test_nanoseconds_and_durations_keep_all_their_digits(db: Connection, make_ottla_topic, form: str) -> None:
+    counts = [1, -1, 1_700_000_000_123_456_000, None]
+    table = pa.table(
+        {
+            "instant": pa.array(counts, pa.timestamp("ns", "Asia/Kolkata")),
+            "day_time": pa.array([1, 0, 86_399_999_999_999, None], pa.time64("ns")),
+            "took": pa.array([1, -1_500_000_000, 0, None], pa.duration("ns")),
+            "span": pa.array([(0, 1, 0), (14, 0, -1000), (0, 0, 10**10), None], pa.month_day_nano_interval()),
+            "laps": pa.array([[{"s": 100}], [], [{"s": None}, {"s": 2}], []], pa.list_(pa.struct({"s": pa.duration("s")}))),
+            "seen": pa.array([[("a", 1)], [], [("b", 0)], []], pa.map_(pa.string(), pa.timestamp("ns"))),
+            "n": [1, 2, 3, 4],
+        }
+    )
+    topic = make_ottla_topic()
+    db.write(topic, table, format=form)
+    types = {topic: {"instant": "VARCHAR", "seen": "MAP(VARCHAR, VARCHAR)"}}
+    with connect(db._clients.config["bootstrap.servers"], registry=db.registry, types=types) as reader:
+        rows = reader.sql(f"SELECT instant, day_time, took, span, laps, seen FROM {topic} ORDER BY n").fetchall()
+        assert reader.sql(f"SELECT span::INTERVAL = INTERVAL '14 months -1 us' FROM {topic} WHERE n = 2").fetchone()[0]
+    assert list(zip(*rows, strict=True)) == [
+        ("1970-01-01T00:00:00.000000001Z", "1969-12-31T23:59:59.999999999Z", "2023-11-14T22:13:20.123456Z", None),
+        ("00:00:00.000000001", "00:00:00", "23:59:59.999999999", None),
+        ("0.000000001s", "-1.5s", "0s", None),
+        ("86400s", "14 months -0.000001s", "10s", None),
+        ([{"s": "100s"}], [], [{"s": None}, {"s": "2s"}], []),
+        ({"a": "1970-01-01T00:00:00.000000001"}, {}, {"b": "1970-01-01T00:00:00"}, {}),
+    ]
+
+
+def test_nanoseconds_after_the_first_batch_are_kept_or_refused(db: Connection, make_ottla_topic) -> None:
+    first, late = (pa.table({"at": pa.array([count], pa.timestamp("ns"))}) for count in (1000, 1))
+    as_json, as_avro = make_ottla_topic(), make_ottla_topic()
+    db.write(as_json, pa.concat_tables([first, late]))
+    assert db.sql(f'SELECT epoch_ns("at") FROM {as_json} ORDER BY _offset').fetchall() == [(1000,), (1,)]
+    with pytest.raises(AnalyticsError, match=r"column 'at': the first rows had no nanoseconds"):
+        db.write(make_ottla_topic(), pa.concat_tables([first, late]), format="avro")
+    db.write(as_avro, first, format="avro")
+    assert str(db.sql(f'SELECT "at" FROM {as_avro}').columns[0].type) == "TIMESTAMP"
+    with pytest.raises(AnalyticsError, match="field at"):
+        db.write(as_avro, late)
+    with pytest.raises(AnalyticsError, match="whole milliseconds"):
+        db.write(as_json, late.append_column("_timestamp", pa.array([1], pa.timestamp("ns", "UTC"))))
 
 
 @pytest.mark.parametrize("form", FORMATS[1:])

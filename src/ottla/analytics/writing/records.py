@@ -107,7 +107,8 @@ class RecordEncoder:
         return bool(self._key.names) and not self._target.keep_partitions
 
     def encode(self, batch: pa.RecordBatch) -> list[Record]:
-        cells = {name: column.values(batch) for name, column in self._columns.items()}
+        is_json = self._value_encoder.has_textual_times
+        cells = {name: column.values(batch, is_json=is_json) for name, column in self._columns.items()}
         nulls = [None] * len(batch)
         keys = self._each(nullable(self._key_encoder.payload), self._key.values(cells) or nulls, "key")
         values = self._each(self._value_payload, self._value.values(cells), "value")

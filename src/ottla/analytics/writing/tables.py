@@ -1,11 +1,15 @@
 """DataFrames and Arrow data as a stream of batches, and their columns as values of Ottla's logical types."""
 
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
+from itertools import chain
 from typing import Any
 
 import pyarrow as pa
 from msgspec.structs import replace
 
+from ottla.analytics.writing import times
 from ottla.formats.types.arrow import arrow_type, from_arrow
 from ottla.formats.types.conversion import Convert, from_entries, nullable, within
 from ottla.formats.types.expansion import ANY
@@ -27,6 +31,39 @@ def batches_of(data: Any) -> pa.RecordBatchReader:
     if is_series or not hasattr(data, "__arrow_c_stream__"):
         raise TypeError(f"expected a DataFrame, an Arrow table or a query's result, not {type(data).__name__}")
     return pa.RecordBatchReader.from_stream(data)
+
+
+def with_textual_times(batches: pa.RecordBatchReader) -> pa.RecordBatchReader:
+    """Return batches with text for their durations, and for the times of columns that have nanoseconds at first.
+
+    A schema is chosen before the later batches are seen. Most columns in nanoseconds have none, and stay times.
+    """
+    remaining = filter(len, batches)
+    first = next(remaining, pa.RecordBatch.from_pylist([], batches.schema))
+    names = batches.schema.names
+    needs_text = [name != "_timestamp" and times.has_nanoseconds(first[index]) for index, name in enumerate(names)]
+
+    def converted(batch: pa.RecordBatch) -> pa.RecordBatch:
+        for index, name in enumerate(names):
+            with _in_column(name):
+                values = times.with_textual_durations(batch[index])
+                values = times.with_textual_nanoseconds(values) if needs_text[index] else values
+            if values.type != batch[index].type:
+                batch = batch.set_column(index, name, values)
+        return batch
+
+    head = converted(first)
+    return pa.RecordBatchReader.from_batches(head.schema, chain([head], map(converted, remaining)))
+
+
+@contextmanager
+def _in_column(name: str) -> Iterator[None]:
+    try:
+        yield
+    except OverflowError:
+        raise ValueError(f"column {name!r}: a date is outside the years 1 to 9999") from None
+    except (ValueError, pa.ArrowException) as error:
+        raise ValueError(f"column {name!r}: {error}") from None
 
 
 def _from_pandas(frame: Any) -> pa.Table:
@@ -56,17 +93,22 @@ class SourceColumn:
             self.type = _with_json(self.type, sql_type)
         self._convert = _conversion(self.type)
 
-    def values(self, batch: pa.RecordBatch) -> list[Any]:
-        try:
-            # The cast refuses to drop nanoseconds.
-            array = batch.column(self.name).cast(self._arrow)
+    def values(self, batch: pa.RecordBatch, *, is_json: bool) -> list[Any]:
+        """Return the values of a batch. Only JSON without a schema takes nanoseconds that the first batch lacked."""
+        with _in_column(self.name):
+            array = batch.column(self.name)
+            arrow = self._arrow
+            if times.has_nanoseconds(array):
+                if self.name == "_timestamp":
+                    raise ValueError("a record's timestamp is whole milliseconds, and this one has nanoseconds")
+                if not is_json:
+                    raise ValueError("the first rows had no nanoseconds, so the format has none; cast it to text")
+                array = times.with_textual_nanoseconds(array)
+                arrow = arrow_type(from_arrow(array.type))
+            array = array.cast(arrow)
             array.validate(full=True)  # 24:00 would become midnight.
             values: list[Any] = array.to_pylist()
             return values if self._convert is None else list(map(nullable(self._convert), values))
-        except OverflowError:
-            raise ValueError(f"column {self.name!r}: a date is outside the years 1 to 9999") from None
-        except (ValueError, pa.ArrowException) as error:
-            raise ValueError(f"column {self.name!r}: {error}") from None
 
 
 def _with_json(data_type: DataType, sql_type: Any) -> DataType:

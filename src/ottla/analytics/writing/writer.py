@@ -15,7 +15,7 @@ from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.writing.destination import Destination, sample_destination
 from ottla.analytics.writing.records import Record, RecordEncoder, Target
-from ottla.analytics.writing.tables import SourceColumn, batches_of
+from ottla.analytics.writing.tables import SourceColumn, batches_of, with_textual_times
 from ottla.client import Delivery
 from ottla.client.sync import Producer
 from ottla.formats.detection.detector import Detected
@@ -43,7 +43,7 @@ def write_table(
     ``source_formats`` are the binary formats in which the query has read ``_key`` and ``_value``.
     """
     with _refusing(target.topic):
-        batches = batches_of(data)
+        batches = with_textual_times(batches_of(data))
         columns = [SourceColumn(field, sql_types.get(field.name)) for field in batches.schema]
         destination = sample_destination(execution, target.topic, source_formats)
         encoder = RecordEncoder(columns, target, registry, destination)
@@ -75,12 +75,11 @@ def _require_default_partitioner(destination: Destination) -> None:
 def _chunks(
     batches: Iterable[pa.RecordBatch], encoder: RecordEncoder, topic: str, execution: Execution
 ) -> Iterator[list[Record]]:
-    for batch in batches:
-        for start in range(0, len(batch), ROWS_AT_ONCE):
-            execution.check_cancelled()
-            with _refusing(topic):
-                records = encoder.encode(batch.slice(start, ROWS_AT_ONCE))
-            yield records
+    with _refusing(topic):
+        for batch in batches:
+            for start in range(0, len(batch), ROWS_AT_ONCE):
+                execution.check_cancelled()
+                yield encoder.encode(batch.slice(start, ROWS_AT_ONCE))
     execution.check_cancelled()
     encoder.register()
 
