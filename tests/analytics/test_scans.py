@@ -181,7 +181,7 @@ def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla
             producer.send_many(topic, [*plain, b'{"%c": 1}' % name])
         producer.send_many(topic, plain)
     with connect(ottla_bootstrap) as connection:
-        with pytest.raises(duckdb.BinderException, match="--infer all"):
+        with pytest.raises(duckdb.BinderException, match='infer="all"'):
             connection.sql(f"SELECT d FROM {topic}")
         result = connection.sql(f"CREATE TABLE copied AS FROM {topic}; SELECT sum(COLUMNS('^.$')) FROM copied")
         assert result.fetchall() == [(85_000, 1, 1, 1, 1)]
@@ -191,5 +191,5 @@ def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla
             assert "d" in [column.name for column in connection.columns(topic)]
     with connect(ottla_bootstrap) as connection:
         connection.sql("SET streaming_buffer_size = '1KB'")
-        with pytest.raises(BadRecordError, match="--infer all"):
+        with pytest.raises(BadRecordError, match='infer="all"'):
             connection.sql(f"FROM {topic}").batches().read_all()

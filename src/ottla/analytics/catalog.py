@@ -88,7 +88,7 @@ class Catalog:
     def explain(self, error: duckdb.Error) -> duckdb.Error:
         """Return a more helpful error for a table or column that does not exist, and other errors as they are."""
         if _MISSING_COLUMN.search(str(error)) and any(table.is_sampled for table in self.statement.tables.values()):
-            return type(error)(f'{error}\nFor a field that few records have, use infer="all" (--infer all).')
+            return type(error)(f'{error}\nFor a field that few records have, use infer="all".')
         missing = _MISSING_TABLE.search(str(error))
         if missing is None or missing[1] in self._names.values() or not isinstance(error, duckdb.CatalogException):
             return self._with_quoting_hint(error)

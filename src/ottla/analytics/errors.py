@@ -46,5 +46,5 @@ class IncompleteHistoryError(AnalyticsError):
     def __str__(self) -> str:
         return (
             f"topic {self.topic} cannot be shown as it was: {self.reason}; "
-            "to query the records that remain, use partial_history=True (--partial-history)"
+            "to query the records that remain, use partial_history=True"
         )

@@ -16,6 +16,7 @@ from typing import Final, TypeVar
 
 import duckdb
 
+from ottla.analytics import advice
 from ottla.analytics.catalog import Catalog, OutdatedViewError
 from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
@@ -29,7 +30,7 @@ from ottla.analytics.statement import Statement
 
 T = TypeVar("T")
 
-_WIDER_COLUMNS_ADVICE: Final = 'rows with the earlier columns were already returned, so use infer="all" (--infer all)'
+_WIDER_COLUMNS_ADVICE: Final = 'rows with the earlier columns were already returned, so use infer="all"'
 
 
 class Session:
@@ -169,6 +170,10 @@ class Session:
             return BadRecordError(
                 error.topic, error.partition, error.offset, f"{error.reason}; {_WIDER_COLUMNS_ADVICE}"
             )
+        if isinstance(error, BadRecordError):
+            error.add_note(advice.SKIPPING)
+        if isinstance(error, duckdb.OutOfMemoryException):
+            error.add_note(advice.MORE_MEMORY)
         if isinstance(error, duckdb.BinderException) and (key_error := self.catalog.statement.key_error()):
             return key_error
         if isinstance(error, duckdb.Error):

@@ -164,7 +164,8 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         except SchemasMissingError as problem:
             raise AnalyticsError(
                 f"the {sample.part}s of topic {self.topic} have schema ids, but {problem}; give the URL of their "
-                f"registry, or declare the column _{sample.part} as BLOB, or as BIGINT if it has 8-byte integers"
+                f"registry with registry=, or declare the column _{sample.part} with types= as BLOB, or as BIGINT if "
+                "it has 8-byte integers"
             ) from None
         return self._with_format(detected, encoding_of(detected, self.subjects, self.declared))
 

@@ -6,6 +6,7 @@ from typing import Final
 
 import duckdb
 
+from ottla.analytics.advice import for_command_line
 from ottla.analytics.errors import AnalyticsError, TopicChangedError
 from ottla.client import AuthorizationError, KafkaError
 from ottla.formats.registry.rest import RegistryClientError
@@ -107,7 +108,7 @@ def for_client(error: Exception) -> PostgresError:
     """Return any failure of a statement with its SQLSTATE."""
     if isinstance(error, PostgresError):
         return error
-    message = str(error)
+    message = for_command_line(str(error))
     for kind, text, state in _STATES:
         if isinstance(error, kind) and text in message:
             return PostgresError(state, message)

@@ -142,8 +142,8 @@ class RecordEncoder:
             # A query reads both a tombstone and a value of nulls as such a row.
             if self._target.tombstones is None and self._key.column == "_key":
                 raise ValueError(
-                    "all columns are NULL; say whether such rows delete their key with tombstones=True or False "
-                    "(--tombstones or --no-tombstones)"
+                    "all columns are NULL; say whether such rows delete their key with tombstones=True or "
+                    "tombstones=False"
                 )
         return self._value_encoder.payload(value)
 
@@ -293,7 +293,7 @@ def _key_warning(key: DataType, target: Target, destination: Destination, *, get
         return None
     return (
         f"the integer keys of {target.topic} were written as text; for SQL's INT or BIGINT in the key format KAFKA, "
-        "use key_format='int32' or 'int64' (--key-format)"
+        'use key_format="int32" or key_format="int64"'
     )
 
 
@@ -305,7 +305,7 @@ def _registered_schemas(registry: RegistryClient, target: Target) -> dict[Part, 
         if target.format == "json" and not error.status:
             return {}
         if target.format is None:
-            error.add_note('to write without a schema, pass format="json" (--value-format json)')
+            error.add_note('to write without a schema, pass format="json"')
         raise
     return {part: schema for part, schema in found.items() if schema is not None}
 

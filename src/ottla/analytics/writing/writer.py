@@ -50,7 +50,7 @@ def write_table(
         if encoder.partitions_by_key and destination.partitions_without_windows:
             raise ValueError(
                 "its keys have windows, and are partitioned without them, unlike those of this write; select "
-                "_partition and use keep_partitions=True (--keep-partitions)"
+                "_partition and use keep_partitions=True"
             )
         if encoder.partitions_by_key and "partitioner" not in producer_arguments:
             _require_default_partitioner(destination)
@@ -67,7 +67,7 @@ def _require_default_partitioner(destination: Destination) -> None:
     if destination.partitioner != "default":
         raise ValueError(
             "it has keys in other partitions than this write would choose, where they would not be replaced; use "
-            "keep_partitions=True (--keep-partitions), or choose with the client setting "
+            "keep_partitions=True, or choose with the client setting "
             f"partitioner={destination.partitioner or 'default'}"
         )
 

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import duckdb
 
-from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result
+from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice
 from ottla.analytics.cells import UnprintableError
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.cli.calls.schemas import failure_of
@@ -76,7 +76,7 @@ class Runner:
         watch.hide_progress()
         say(f"wrote {count_text(count, 'record')} to {topic}")
         for warning in warnings:
-            say(f"warning: {warning}")
+            say(f"warning: {advice.for_command_line(warning)}")
 
 
 @contextmanager
@@ -87,11 +87,13 @@ def explained(place: str = "") -> Iterator[None]:
     except BaseException as error:
         # A write notes how many records it has left in the topic.
         for note in getattr(error, "__notes__", ()):
-            say(note)
+            if note not in (advice.SKIPPING, advice.MORE_MEMORY):
+                say(advice.for_command_line(note))
         if isinstance(error, RegistryClientError):
             raise failure_of(error) from None
         if isinstance(error, duckdb.Error | AnalyticsError):
-            raise Failure(f"{place}: {error}" if place else str(error), _fix_of(error)) from None
+            message = advice.for_command_line(str(error))
+            raise Failure(f"{place}: {message}" if place else message, _fix_of(error)) from None
         raise
 
 

@@ -1,0 +1,29 @@
+"""Messages advise the arguments of the Python API. The command and its gateway show their options in place of these."""
+
+import re
+from collections.abc import Mapping
+from typing import Final
+
+SKIPPING: Final = 'bad_records="skip" skips and counts such records, and types= can declare a type that reads them'
+MORE_MEMORY: Final = "raise the argument memory_limit= of connect()"
+"""These two are notes of exceptions, for tracebacks. The command has advice of its own for both."""
+
+OPTIONS: Final[Mapping[str, str]] = {
+    'format="json"': "--value-format json",
+    'infer="all"': "--infer all",
+    "keep_partitions=True": "--keep-partitions",
+    'key_format="int32"': "--key-format int32",
+    'key_format="int64"': "--key-format int64",
+    "partial_history=True": "--partial-history",
+    "registry=": "--registry",
+    "tombstones=False": "--no-tombstones",
+    "tombstones=True": "--tombstones",
+    "types=": "--type",
+}
+# An argument is a word of its own, which the data that a message quotes rarely is.
+_ARGUMENT: Final = re.compile(rf"(?<= )({'|'.join(map(re.escape, OPTIONS))})(?=[\s,.;]|$)")
+
+
+def for_command_line(message: str) -> str:
+    """Return a message with the options of ``ottla query``."""
+    return _ARGUMENT.sub(lambda match: OPTIONS[match[1]], message)
