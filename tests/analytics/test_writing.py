@@ -139,7 +139,9 @@ def test_nanoseconds_and_durations_keep_all_their_digits(db: Connection, make_ot
             "day_time": pa.array([1, 0, 86_399_999_999_999, None], pa.time64("ns")),
             "took": pa.array([1, -1_500_000_000, 0, None], pa.duration("ns")),
             "span": pa.array([(0, 1, 0), (14, 0, -1000), (0, 0, 10**10), None], pa.month_day_nano_interval()),
-            "laps": pa.array([[{"s": 100}], [], [{"s": None}, {"s": 2}], []], pa.list_(pa.struct({"s": pa.duration("s")}))),
+            "laps": pa.array(
+                [[{"s": 100}], [], [{"s": None}, {"s": 2}], []], pa.list_(pa.struct({"s": pa.duration("s")}))
+            ),
             "seen": pa.array([[("a", 1)], [], [("b", 0)], []], pa.map_(pa.string(), pa.timestamp("ns"))),
             "n": [1, 2, 3, 4],
         }
@@ -169,7 +171,7 @@ def test_nanoseconds_after_the_first_batch_are_kept_or_refused(db: Connection, m
         db.write(make_ottla_topic(), pa.concat_tables([first, late]), format="avro")
     db.write(as_avro, first, format="avro")
     assert str(db.sql(f'SELECT "at" FROM {as_avro}').columns[0].type) == "TIMESTAMP"
-    with pytest.raises(AnalyticsError, match="field at"):
+    with pytest.raises(AnalyticsError, match="does not match its schema: /at"):
         db.write(as_avro, late)
     with pytest.raises(AnalyticsError, match="whole milliseconds"):
         db.write(as_json, late.append_column("_timestamp", pa.array([1], pa.timestamp("ns", "UTC"))))

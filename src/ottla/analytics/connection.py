@@ -17,6 +17,7 @@ from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
 from ottla.analytics.frames import register_frame
+from ottla.analytics.headers import with_lookups
 from ottla.analytics.parameters import python_value
 from ottla.analytics.result import Result
 from ottla.analytics.scans.execution import Execution, Progress
@@ -197,7 +198,7 @@ class Connection:
         self.close()
 
     def _statement(self, text: str, parameters: Values = None) -> Statement:
-        return Statement(self._session.cluster, text, _copied(parameters))
+        return Statement(self._session.cluster, with_lookups(text), _copied(parameters))
 
     def _parse(self, text: str) -> list[Parsed]:
         script = self._statement(text)

@@ -2,20 +2,25 @@
 
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping
+from copy import copy
 from itertools import chain, islice
+from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, get_args
 
+import duckdb
 import pyarrow as pa
 
-from ottla.analytics import exactness, frames
+from ottla.analytics import display, exactness, frames
 from ottla.analytics.database import Column, batches_of
 from ottla.analytics.engines.interface import BATCH_ROWS, Form, Output
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.session import Session
 from ottla.analytics.statement import Statement
 from ottla.analytics.writing.records import WriteOptions
+from ottla.client import KafkaError
 from ottla.formats.detection.detector import Detected
 from ottla.formats.framing import Part
+from ottla.formats.registry_client import RegistryClientError
 
 if TYPE_CHECKING:
     import pandas
@@ -30,6 +35,8 @@ class Result:
 
     ``fetchone``, ``fetchall`` and iteration share one position. The other methods return all rows. A result that is
     partly read ends with the connection's next statement, and then raises ``AnalyticsError``.
+
+    A prompt or a notebook shows the first rows. That runs a query, but no other statement, and moves no position.
     """
 
     def __init__(
@@ -121,10 +128,39 @@ class Result:
         self.close()
 
     def __repr__(self) -> str:
+        return self._preview().text()
+
+    def _repr_html_(self) -> str:
+        return self._preview().html()
+
+    def _repr_mimebundle_(self, **_: object) -> dict[str, str]:
+        """Give a notebook both forms from one run."""
+        preview = self._preview()
+        return {"text/plain": preview.text(), "text/html": preview.html()}
+
+    def _preview(self) -> display.Preview:
+        """Return the first rows, or why they cannot be shown. This result and all others stay as they are."""
         if not self.columns:
-            return "<Result without rows>"
-        columns = ", ".join(f"{column.name} {column.type}" for column in self.columns)
-        return f"<Result ({columns}): read it with df(), pl(), arrow() or fetchall()>"
+            return display.Preview.of_message("<Result without rows>")
+        if self._is_closed or not self._session.is_idle():
+            columns = ", ".join(f"{column.name} {column.type}" for column in self.columns)
+            return display.Preview.of_message(f"<Result ({columns}): it is closed, or its connection is being read>")
+        # The copy has the same offsets or stored rows, but an execution of its own, which Ctrl-C may end.
+        statement = copy(self._statement)
+        other = Result(self._session, statement, columns=self.columns, skipped=self._skipped_earlier, write=self._write)
+        try:
+            return self._session.run(statement, other._first_rows)
+        except (duckdb.Error, AnalyticsError, KafkaError, RegistryClientError, OSError) as error:
+            return display.Preview.of_message("".join(format_exception_only(error)))
+
+    def _first_rows(self) -> display.Preview:
+        converter = self._converter()
+        batches = []
+        for batch in self._batches(lossless=True):
+            batches.append(batch)
+            if sum(map(len, batches)) > display.ROWS_MAX:
+                break
+        return display.preview_of(converter, pa.Table.from_batches(batches), self.columns, sum(self.skipped.values()))
 
     def _pages(self) -> Iterator[list[Row]]:
         if exactness.may_have_nanoseconds(self._current_columns()):
@@ -137,15 +173,20 @@ class Result:
 
     def _checked_pages(self) -> Iterator[list[Row]]:
         """Yield the rows by way of Arrow, which shows the nanoseconds that DuckDB's rows would drop."""
-        database = self._session.database
-        converter = self._session.outputs.enter_context(database.cursor())
-        converter.execute("SET TimeZone = ?", database.execute("SELECT current_setting('TimeZone')").fetchall()[0])
+        converter = self._converter()
         for batch in filter(len, self._batches(lossless=True)):
             for values, column in zip(batch.columns, self.columns, strict=True):
                 exactness.check_microseconds(values, column, timestamps=True)
             # DuckDB 1.5 cannot read a table with a repeated name.
             table = pa.table(batch).rename_columns(frames.unique_names(batch.schema.names))
             yield converter.from_arrow(table).fetchall()
+
+    def _converter(self) -> duckdb.DuckDBPyConnection:
+        """Return a second connection with the same time zone, which converts values while the statement runs."""
+        database = self._session.database
+        converter = self._session.outputs.enter_context(database.cursor())
+        converter.execute("SET TimeZone = ?", database.execute("SELECT current_setting('TimeZone')").fetchall()[0])
+        return converter
 
     def _current_columns(self) -> list[Column]:
         """Return the columns of the next run. Records may have widened them since the last one."""
@@ -190,7 +231,7 @@ class _Stream(Iterator[T]):
 
     def __next__(self) -> T:
         if not self.ready and not self._is_finished:
-            self.ready = self._session.resume(self._run_number, lambda: list(islice(self._parts, 1)))
+            self.ready = self._session.resume(self._run_number, lambda: self._take(1))
             self._is_finished = not self.ready
         if not self.ready:
             raise StopIteration
@@ -199,7 +240,12 @@ class _Stream(Iterator[T]):
     def _begin(self) -> list[T]:
         self._run_number = self._session.run_number
         self._parts = self._open_parts()
-        return list(islice(self._parts, 2))
+        return self._take(2)
+
+    def _take(self, count: int) -> list[T]:
+        parts = list(islice(self._parts, count))
+        self._session.has_unread_rows = len(parts) == count
+        return parts
 
 
 class _Rows(Iterator[Row]):

@@ -16,7 +16,7 @@ from typing import Final, TypeVar
 
 import duckdb
 
-from ottla.analytics import advice
+from ottla.analytics import advice, headers
 from ottla.analytics.catalog import Catalog, OutdatedViewError
 from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
@@ -46,6 +46,7 @@ class Session:
                 memory_limit=memory_limit, threads=threads, spill_directory=directory, sandboxed=sandboxed
             )
             resources.callback(self.database.close)
+            self.database.execute(headers.CREATE_MACRO)
             self.cluster = Cluster(clients)
             resources.callback(self.cluster.close)
             self._resources = resources.pop_all()
@@ -55,6 +56,8 @@ class Session:
         """DuckDB's open results of the current run."""
         self.run_number = 0
         """Changes whenever a run ends."""
+        self.has_unread_rows = False
+        """Whether another run would cut off a result."""
         self._lock = threading.Lock()
         self._is_closed = False
         self._process = os.getpid()
@@ -115,6 +118,10 @@ class Session:
         self.outputs.callback(output.close)
         return output
 
+    def is_idle(self) -> bool:
+        """Return True if a run would neither wait for a statement nor end one."""
+        return not (self._is_closed or self._lock.locked() or self.has_unread_rows)
+
     def finish(self, statement: Statement) -> None:
         """End the run of a statement, if it is the current one."""
         with self._lock:
@@ -144,6 +151,7 @@ class Session:
         execution = self.catalog.statement.execution
         execution.is_cancelled = True
         self.run_number += 1
+        self.has_unread_rows = False
         with execution.cleanup:
             self.outputs.close()
 

@@ -13,7 +13,15 @@ from ottla.analytics.decoding.columns import STRING, key_type
 from ottla.analytics.decoding.records import Serialized
 from ottla.analytics.decoding.subjects import Subjects
 from ottla.analytics.decoding.writers import SCHEMALESS, Writer, envelope_writer
-from ottla.formats.detection.detector import JSON_ERRORS, Detected, Sampled, detect, names_schema, no_registry, without_windows
+from ottla.formats.detection.detector import (
+    JSON_ERRORS,
+    Detected,
+    Sampled,
+    detect,
+    names_schema,
+    no_registry,
+    without_windows,
+)
 from ottla.formats.detection.keys import PRIMITIVES
 from ottla.formats.framing import FRAME_BYTES, has_schema_header
 from ottla.formats.types.conversion import unchanged

@@ -1,7 +1,7 @@
 """The times that Python's ``datetime`` and the formats' own types cannot hold, as text that has all their digits.
 
-A time with nanoseconds is ISO 8601. A duration is in seconds, such as ``1.5s``: that is Protobuf's notation in JSON, and
-unlike ISO 8601 it can be cast to DuckDB's ``INTERVAL``.
+A time with nanoseconds is ISO 8601. A duration is in seconds, such as ``1.5s``: that is Protobuf's notation in JSON,
+and unlike ISO 8601 it can be cast to DuckDB's ``INTERVAL``.
 """
 
 from collections.abc import Callable

@@ -4,6 +4,7 @@ import os
 import re
 import shutil
 import sys
+from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -13,8 +14,9 @@ from uuid import uuid4
 import msgspec
 import pyarrow as pa
 
-from ottla.analytics import Result
+from ottla.analytics import Result, headers
 from ottla.analytics.cells import cells_of, text_of
+from ottla.analytics.database import Column
 from ottla.analytics.frames import unique_names
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import put
@@ -37,6 +39,15 @@ def rows_of(result: Result) -> tuple[list[str], Iterator[Page]]:
     parts = (batch.slice(start, PAGE_ROWS) for batch in batches for start in range(0, len(batch), PAGE_ROWS))
     pages = (list(zip(*map(cells_of, part.columns, types), strict=True)) for part in parts)
     return [column.name for column in result.columns], pages
+
+
+def with_readable_headers(columns: Sequence[Column], pages: Iterable[Page]) -> Iterator[Page]:
+    """Show ``_headers`` as an object of texts. The formats for programs keep their exact bytes."""
+    places = [index for index, column in enumerate(columns) if headers.are_headers(column)]
+    for page in pages:
+        for index in places:
+            page[:] = [(*row[:index], _readable_headers(row[index]), *row[index + 1 :]) for row in page]
+        yield page
 
 
 def print_table(names: Sequence[str], pages: Iterable[Page], output: str) -> None:
@@ -109,6 +120,14 @@ def replacing(path: Path) -> Iterator[BinaryIO]:
         temporary.replace(target)
     finally:
         temporary.unlink(missing_ok=True)
+
+
+def _readable_headers(cell: list[dict[str, Any] | None] | None) -> str | None:
+    if cell is None:
+        return None
+    return headers.as_json(
+        [item | {"value": None if item["value"] is None else b64decode(item["value"])} for item in cell if item]
+    )
 
 
 def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[list[pa.RecordBatch]]:

@@ -15,7 +15,7 @@ from ottla.cli.options import Failure
 from ottla.cli.output.pipe import stdout_is_pipe
 from ottla.cli.output.printing import count_text, emit, say
 from ottla.cli.query.options import QueryOptions
-from ottla.cli.query.output import encoded, print_table, replacing, rows_of, write_parquet
+from ottla.cli.query.output import encoded, print_table, replacing, rows_of, with_readable_headers, write_parquet
 from ottla.cli.query.scripts import Statement
 from ottla.cli.query.watch import Watch
 from ottla.formats.registry_client import RegistryClientError
@@ -118,7 +118,7 @@ def _print(result: Result, output: str, watch: Watch) -> None:
         # The rows may reach the terminal that shows the bar.
         watch.hide_progress()
     if output in ("table", "wide"):
-        print_table(names, pages, output)
+        print_table(names, with_readable_headers(result.columns, pages), output)
     else:
         for piece in encoded(names, pages, output):
             emit(piece)

@@ -1,0 +1,69 @@
+"""``_headers`` as a map of texts. The column is a list, which keeps order, repeated names and bytes.
+
+DuckDB has no type that is both, and no way to overload brackets, so a lookup by name gets a conversion::
+
+    t._headers['trace']   ->   header_map(t._headers)['trace']
+"""
+
+import re
+from collections.abc import Iterator, Mapping, Sequence
+from typing import Any, Final
+
+import msgspec
+
+from ottla.analytics.database import Column
+from ottla.analytics.tokens import Edit, Token, edited, tokens_of
+
+NAME: Final = "_headers"
+_TYPE: Final = 'STRUCT("name" VARCHAR, "value" BLOB)[]'
+# Of a repeated name the last value counts, as in Java's `lastHeader`. A user's own `_headers` may be a map already.
+CREATE_MACRO: Final = f"""
+    CREATE TEMPORARY MACRO header_map(headers {_TYPE}) AS map_from_entries(list_transform(
+        list_filter(headers, lambda __header, __index: NOT list_contains(
+            list_transform(headers[__index + 1:], lambda __later: __later.name), __header.name
+        )),
+        lambda __header: (__header.name, coalesce(try(decode(__header.value)), __header.value::VARCHAR))
+    )), (headers) AS headers
+"""
+_POSITION: Final = re.compile(r"'-?\d+'")
+_ESCAPED_BYTE: Final = re.compile(rb"""[^ -~]|['"\\]""")
+
+
+def with_lookups(text: str) -> str:
+    """Return a statement in which ``_headers['name']`` is the text of that header."""
+    return edited(text, _conversions(tokens_of(text))) if NAME in text.lower() else text
+
+
+def are_headers(column: Column) -> bool:
+    return column.name == NAME and str(column.type).replace('"', "") == _TYPE.replace('"', "")
+
+
+def as_json(headers: Sequence[Mapping[str, Any] | None]) -> str:
+    """Return headers as an object of texts for display. It repeats the names that they repeat."""
+    encode = msgspec.json.encode
+    pairs = (b"%s:%s" % (encode(header["name"]), encode(_text(header["value"]))) for header in headers if header)
+    return f"{{{b','.join(pairs).decode()}}}"
+
+
+def _text(value: bytes | None) -> str | None:
+    """Return UTF-8 as it is, and other bytes as DuckDB casts them to text."""
+    if value is None:
+        return None
+    try:
+        return value.decode()
+    except UnicodeDecodeError:
+        return _ESCAPED_BYTE.sub(lambda match: b"\\x%02X" % match[0][0], value).decode()
+
+
+def _conversions(tokens: Sequence[Token]) -> Iterator[Edit]:
+    for index, (column, bracket, key) in enumerate(zip(tokens, tokens[1:], tokens[2:], strict=False)):
+        # DuckDB takes '1' for a position in the list.
+        is_name = key.text.startswith("'") and not _POSITION.fullmatch(key.text)
+        if column.name.lower() != NAME or bracket.text != "[" or not is_name:
+            continue
+        first = index
+        while first >= 2 and tokens[first - 1].text == ".":
+            first -= 2
+        if tokens[first].text not in (")", "]"):
+            yield Edit(tokens[first].start, tokens[first].start, "header_map(")
+            yield Edit(column.end, column.end, ")")
