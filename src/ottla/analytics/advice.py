@@ -6,7 +6,7 @@ from typing import Final
 
 SKIPPING: Final = 'bad_records="skip" skips and counts such records, and types= can declare a type that reads them'
 MORE_MEMORY: Final = "raise the argument memory_limit= of connect()"
-"""These two are notes of exceptions, for tracebacks. The command has advice of its own for both."""
+"""These two are added to exceptions, for tracebacks. The command has advice of its own for both."""
 
 OPTIONS: Final[Mapping[str, str]] = {
     'format="json"': "--value-format json",

@@ -14,31 +14,31 @@ from ottla.analytics.database import Column
 ROWS_MAX: Final = 20
 COLUMNS_MAX: Final = 40
 CELL_CHARACTERS_MAX: Final = 80
-NOTE_CHARACTERS_MAX: Final = 2000
+MESSAGE_CHARACTERS_MAX: Final = 2000
 
 
 class Preview(Struct, frozen=True, kw_only=True):
     """Rows of texts, under a row of names and one of types. All texts are printable."""
 
     rows: Sequence[Sequence[str]] = ()
-    note: str
+    footer: str
 
     @classmethod
     def of_message(cls, message: str) -> "Preview":
-        lines = message[:NOTE_CHARACTERS_MAX].splitlines()
-        return cls(note="\n".join(_shown(line, NOTE_CHARACTERS_MAX) for line in lines))
+        lines = message[:MESSAGE_CHARACTERS_MAX].splitlines()
+        return cls(footer="\n".join(_shown(line, MESSAGE_CHARACTERS_MAX) for line in lines))
 
     def text(self) -> str:
         widths = [max(map(len, column)) for column in zip(*self.rows, strict=True)]
         lines = ["  ".join(map(str.ljust, row, widths)).rstrip() for row in self.rows]
-        return "\n".join([*lines, self.note])
+        return "\n".join([*lines, self.footer])
 
     def html(self) -> str:
         head = "".join(_html_row("th", row) for row in self.rows[:2])
         body = "".join(_html_row("td", row) for row in self.rows[2:])
         table = f"<table><thead>{head}</thead><tbody>{body}</tbody></table>" if self.rows else ""
         # Jupyter would typeset the text between two dollar signs.
-        return f'<div class="tex2jax_ignore mathjax_ignore">{table}<pre>{escape(self.note)}</pre></div>'
+        return f'<div class="tex2jax_ignore mathjax_ignore">{table}<pre>{escape(self.footer)}</pre></div>'
 
 
 def preview_of(
@@ -51,12 +51,12 @@ def preview_of(
         for index, column in enumerate(shown)
     ]
     rows = [[_shown(text, CELL_CHARACTERS_MAX) for text in row] for row in zip(*texts, strict=True)]
-    notes = [f"the first {ROWS_MAX} rows" if len(table) > ROWS_MAX else _counted(len(table), "row")]
+    facts = [f"the first {ROWS_MAX} rows" if len(table) > ROWS_MAX else _counted(len(table), "row")]
     if len(shown) < len(columns):
-        notes.append(f"{len(shown)} of {len(columns)} columns")
+        facts.append(f"{len(shown)} of {len(columns)} columns")
     if skipped:
-        notes.append(f"{_counted(skipped, 'bad record')} skipped")
-    return Preview(rows=rows, note=f"({', '.join(notes)})")
+        facts.append(f"{_counted(skipped, 'bad record')} skipped")
+    return Preview(rows=rows, footer=f"({', '.join(facts)})")
 
 
 def _texts(converter: duckdb.DuckDBPyConnection, values: pa.ChunkedArray, column: Column) -> list[str | None]:

@@ -44,7 +44,7 @@ class Snapshot(Struct, frozen=True, kw_only=True):
 
 
 class Cleaning(Struct, frozen=True, kw_only=True):
-    """How a topic is compacted. The defaults are the worst case, for a user who may not see its configuration."""
+    """How a topic is compacted. The defaults are the worst case, which applies without DescribeConfigs."""
 
     is_enabled: bool = True
     min_compaction_lag_ms: int = 0

@@ -40,7 +40,7 @@ def with_textual_durations(values: pa.Array) -> pa.Array:
 
 
 def _is_in_nanoseconds(kind: pa.DataType) -> bool:
-    return (pa.types.is_timestamp(kind) or pa.types.is_time(kind)) and kind.unit == "ns"
+    return bool((pa.types.is_timestamp(kind) or pa.types.is_time(kind)) and kind.unit == "ns")
 
 
 def _is_duration(kind: pa.DataType) -> bool:
