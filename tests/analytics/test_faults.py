@@ -39,7 +39,9 @@ def test_deletion_during_a_statement(bootstrap, make_topic, change):
                 result.fetchall()
 
 
-def test_compaction_between_scans_and_since_the_time_of_as_of(broker, monkeypatch):
+@pytest.mark.parametrize("has_effect", [False, True])
+def test_compaction_between_scans_and_since_the_time_of_as_of(broker, monkeypatch, has_effect):
+    broker.reset()
     address = broker.bootstrap_servers
     topic = broker.create_topic("prices", config={"segment.ms": "1000", "min.cleanable.dirty.ratio": "0"})
     write(address, topic, numbered(10))
@@ -60,8 +62,13 @@ def test_compaction_between_scans_and_since_the_time_of_as_of(broker, monkeypatc
 
     join = "prices a JOIN prices b ON a._offset = b._offset AND b._timestamp < '2030-01-01'"
     monkeypatch.setattr(Scan, "batches", scan_then_compact)
-    with pytest.raises(TopicChangedError, match="compacted between two scans"):
-        count(join, threads=1)
+    if has_effect:
+        with connect(address, threads=1) as connection:
+            with pytest.raises(TopicChangedError, match="compacted between two scans"):
+                connection.sql(f"CREATE TABLE copied (n INT); INSERT INTO copied SELECT a.n FROM {join}")
+            assert connection.sql("SELECT count(*) FROM copied").fetchall() == [(11,)]
+    else:
+        assert count(join, threads=1) == 11
     assert count(join) == 11
     assert count("prices a, prices b WHERE b._offset < 10") == 11 * 9
     for table in ("latest.prices", f"prices WHERE _timestamp = '{moment(START_MS + 9)}'"):

@@ -267,7 +267,7 @@ def test_a_missing_or_unreachable_registry_is_not_a_bad_record():
     unreachable = RegistryClient(f"http://127.0.0.1:{free_port()}", {"max.retries": 0})
     decoder = TopicDecoder.infer("orders", batches(["{}"]), unreachable)
     with pytest.raises(RegistryClientError):
-        decoder.decode(batches([Sent(b"{}", framed[0])]), [], pytest.fail)
+        decoder.decode(batches([Sent(b"{}", framed[0])]), ["_key"], pytest.fail)
 
 
 @pytest.mark.parametrize("in_header", [False, True])
