@@ -132,7 +132,7 @@ def test_rows_never_drop_nanoseconds(connection, ottla_bootstrap, make_ottla_top
     with Producer(ottla_bootstrap, batch_size=1024) as producer:
         producer.send_many(topic, [*plain, b'{"v": ["2025-01-01T10:00:00.000000001Z"]}', *plain])
     result = connection.sql(f"SELECT v FROM {topic}")
-    assert "_NS" not in repr(result)
+    assert "_NS" not in str(result.columns[0].type)
     for read in (result.fetchall, result.fetchone):
         with pytest.raises(AnalyticsError, match="nanoseconds of column v"):
             read()
@@ -188,7 +188,7 @@ def test_a_statement_with_effects_returns_columns_of_the_same_name(engine, conne
 
 def test_rows_share_a_position(connection, topic):
     result = connection.sql(f"SELECT n FROM {topic}")
-    assert "n BIGINT" in repr(result)
+    assert repr(result).startswith("n\nBIGINT\n0\n")
     assert result.fetchone() == (0,)
     assert result.fetchall() == [(n,) for n in range(1, RECORDS)]
     assert result.fetchone() is None

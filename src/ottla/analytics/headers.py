@@ -20,9 +20,9 @@ _TYPE: Final = 'STRUCT("name" VARCHAR, "value" BLOB)[]'
 CREATE_MACRO: Final = f"""
     CREATE TEMPORARY MACRO header_map(headers {_TYPE}) AS map_from_entries(list_transform(
         list_filter(headers, lambda __header, __index: NOT list_contains(
-            list_transform(headers[__index + 1:], lambda __later: __later.name), __header.name
+            list_transform(headers[__index + 1:], lambda __later: __later['name']), __header['name']
         )),
-        lambda __header: (__header.name, coalesce(try(decode(__header.value)), __header.value::VARCHAR))
+        lambda __header: (__header['name'], coalesce(try(decode(__header['value'])), __header['value']::VARCHAR))
     )), (headers) AS headers
 """
 _POSITION: Final = re.compile(r"'-?\d+'")

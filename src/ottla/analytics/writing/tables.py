@@ -39,7 +39,9 @@ def with_textual_times(batches: pa.RecordBatchReader) -> pa.RecordBatchReader:
     A schema is chosen before the later batches are seen. Most columns in nanoseconds have none, and stay times.
     """
     remaining = filter(len, batches)
-    first = next(remaining, pa.RecordBatch.from_pylist([], batches.schema))
+    first = next(remaining, None)
+    if first is None:
+        first = pa.RecordBatch.from_arrays([pa.nulls(0, kind) for kind in batches.schema.types], schema=batches.schema)
     names = batches.schema.names
     needs_text = [name != "_timestamp" and times.has_nanoseconds(first[index]) for index, name in enumerate(names)]
 
