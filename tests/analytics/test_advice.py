@@ -38,12 +38,12 @@ def test_python_gets_arguments_and_the_command_flags(ottla_bootstrap, make_ottla
     with Admin(ottla_bootstrap) as admin:
         admin.delete_records({TopicPartition(old, 0): 1})
     nulls = "SELECT 'k' AS _key, NULL AS a"
-    median = "SELECT median(range) FROM range(50000000)"
+    large = "SELECT len(list(range)) FROM range(10000000)"
     with connect(ottla_bootstrap, as_of=moment(2 * START_MS), memory_limit="20MB") as db:
         cases = {
             ("partial_history=True", "--partial-history"): lambda: db.sql(f"FROM {old}").fetchall(),
             ('bad_records="skip"', "--skip-bad-records"): lambda: db.sql(f"FROM {broken}").fetchall(),
-            ("argument memory_limit=", "--memory-limit"): lambda: db.sql(median).fetchall(),
+            ("argument memory_limit=", "--memory-limit"): lambda: db.sql(large).fetchall(),
             ("tombstones=False", "--no-tombstones"): lambda: db.sql(nulls).to_topic(copy),
         }
         for (argument, flag), run in cases.items():

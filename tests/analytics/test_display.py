@@ -1,7 +1,9 @@
 """What a notebook shows of a result, and headers by their names."""
 
 from html.parser import HTMLParser
+from itertools import product
 
+import pyarrow as pa
 import pytest
 
 from analytics.logs import numbered, write
@@ -100,3 +102,13 @@ def test_headers_are_read_by_name_and_stay_a_list(db, ottla_bootstrap, make_ottl
     db.sql(first).to_topic(copy)
     with Consumer(ottla_bootstrap) as consumer:
         assert [list(record.headers) for batch in consumer.read_ranges([copy]) for record in batch] == [HEADERS]
+
+
+def test_a_header_is_text_exactly_if_python_decodes_it(db):
+    edges = bytes.fromhex("00 41 7f 80 8f 90 9f a0 bf c0 c1 c2 df e0 e1 ec ed ee ef f0 f1 f3 f4 f5 ff")
+    tails = (b"", b"\x80", b"\xbf\x80", b"\x80a")
+    values = [bytes(head) + tail for head in product(edges, repeat=2) for tail in tails]
+    db.register("sent", pa.table({"_headers": [[{"name": "a", "value": value}] for value in values]}))
+    for value, text, escaped in db.sql("SELECT _headers[1].value, _headers['a'], _headers[1].value::VARCHAR FROM sent"):
+        decoded = value.decode(errors="ignore")
+        assert text == (decoded if decoded.encode() == value else escaped)

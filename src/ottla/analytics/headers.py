@@ -16,13 +16,18 @@ from ottla.analytics.tokens import Edit, Token, edited, tokens_of
 
 NAME: Final = "_headers"
 _TYPE: Final = 'STRUCT("name" VARCHAR, "value" BLOB)[]'
+_UTF8: Final = "([0-7].|(C[2-9A-F]|D.|E0[AB].|ED[89].|(E[1-9ABCEF]|F0[9AB].|F48.|F[1-3]~)~)~)*".replace("~", "[89AB].")
+"""Valid UTF-8 in hexadecimal. DuckDB 1.5 cannot bind ``try(decode(...))`` in a lambda."""
 # Of a repeated name the last value counts, as in Java's `lastHeader`. A user's own `_headers` may be a map already.
 CREATE_MACRO: Final = f"""
     CREATE TEMPORARY MACRO header_map(headers {_TYPE}) AS map_from_entries(list_transform(
         list_filter(headers, lambda __header, __index: NOT list_contains(
             list_transform(headers[__index + 1:], lambda __later: __later['name']), __header['name']
         )),
-        lambda __header: (__header['name'], coalesce(try(decode(__header['value'])), __header['value']::VARCHAR))
+        lambda __header: (__header['name'], CASE
+            WHEN regexp_full_match(hex(__header['value']), '{_UTF8}') THEN decode(__header['value'])
+            ELSE __header['value']::VARCHAR
+        END)
     )), (headers) AS headers
 """
 _POSITION: Final = re.compile(r"'-?\d+'")
