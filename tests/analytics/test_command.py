@@ -111,7 +111,7 @@ def test_all_formats_have_all_rows_and_columns(query: Query, monkeypatch, count:
 
 def test_a_plan_is_drawn_and_what_cannot_be_printed_is_refused(query: Query) -> None:
     assert len(query("EXPLAIN SELECT 1").out.splitlines()) > 2
-    assert "VARCHAR" in query("SELECT '[NaN]'::JSON", code=1).err
+    assert "VARCHAR" in query("SELECT '[1,]'::JSON", code=1).err
     assert ("VARCHAR" if RELEASE >= (2, 0) else "VARIANT") in query("SELECT 1::VARIANT", code=1).err
 
 
@@ -174,7 +174,7 @@ def test_a_bad_record_is_named_or_counted(query: Query, ottla_bootstrap: str, ma
 def test_a_result_goes_to_a_topic(query: Query, orders: str, make_ottla_topic, registry_url: str) -> None:
     topic = make_ottla_topic(2)
     options = ["--to-topic", topic, "--value-format", "protobuf", "--key-column", "id"]
-    failed = query("SELECT 'nan'::DOUBLE AS a", "--to-topic", topic, code=1)
+    failed = query("SELECT DATE '10000-01-01' AS a", "--to-topic", topic, code=1)
     assert failed.err.startswith("no record was committed\nerror: ")
     assert "needs a schema registry" in query(f"SELECT id FROM {orders}", *options, code=1).err
     assert (

@@ -126,7 +126,8 @@ def test_times_that_a_data_frame_would_change_are_refused(connection, value):
             read()
 
 
-def test_rows_never_drop_nanoseconds(connection, ottla_bootstrap, make_ottla_topic):
+def test_rows_never_drop_nanoseconds(connection, ottla_bootstrap, make_ottla_topic, monkeypatch):
+    monkeypatch.setattr("ottla.analytics.scans.table._SMALL_RECORDS", 0)
     topic = make_ottla_topic()
     plain = [b'{"v": ["2025-01-01T10:00:00Z"]}'] * 3000
     with Producer(ottla_bootstrap, batch_size=1024) as producer:

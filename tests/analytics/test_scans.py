@@ -173,7 +173,8 @@ def test_a_bad_record_is_named_or_counted_once(ottla_bootstrap, make_ottla_topic
             assert result.skipped == {topic: 1}
 
 
-def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla_topic):
+def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla_topic, monkeypatch):
+    monkeypatch.setattr("ottla.analytics.result.LOOK_AHEAD_RECORDS", 0)
     topic = make_ottla_topic()
     plain = [b'{"n": 1}'] * 17_000
     with Producer(ottla_bootstrap, batch_size=16 * 1024) as producer:
@@ -181,8 +182,6 @@ def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla
             producer.send_many(topic, [*plain, b'{"%c": 1}' % name])
         producer.send_many(topic, plain)
     with connect(ottla_bootstrap) as connection:
-        with pytest.raises(duckdb.BinderException, match='infer="all"'):
-            connection.sql(f"SELECT d FROM {topic}")
         result = connection.sql(f"CREATE TABLE copied AS FROM {topic}; SELECT sum(COLUMNS('^.$')) FROM copied")
         assert result.fetchall() == [(85_000, 1, 1, 1, 1)]
         assert "d" in [column.name for column in connection.columns(topic)]

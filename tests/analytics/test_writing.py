@@ -1,7 +1,6 @@
 """A table that is written to a topic reads back equal, or is refused. Covers: analytics/writing."""
 
 import json
-import math
 from collections.abc import Iterator
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
@@ -107,13 +106,12 @@ def test_every_type_reads_back_equal(db: Connection, make_ottla_topic, form: str
         ("protobuf", "TIMESTAMP '2026-01-01' AS a", "field a: .* has no time zone"),
         ("json-schema", "TIMESTAMP '2026-01-01' AS a", "no timestamp without a time zone"),
         ("json-schema", "TIME '01:02:03.000004' AS a", "would be read back as 01:02:03 "),
-        ("json", "'nan'::DOUBLE AS a", "field a: JSON has no nan"),
-        ("json-schema", "['inf'::DOUBLE] AS a", "field a: JSON has no inf"),
+        ("json-schema", "['inf'::DOUBLE] AS a", "field a: JSON Schema has no inf"),
         ("avro", "'infinity'::DATE AS a", "column 'a': .* years 1 to 9999"),
         ("avro", "TIME '24:00:00' AS a", "column 'a'"),
         ("avro", "union_value(n := 1) AS a", "column 'a': .* not supported"),
         ("avro", "count(*)", "count_star.* AS"),
-        ("json", "1 AS a, 2 AS A", "2 columns named 'a'"),
+        ("json", "1 AS a, 2 AS a", "2 columns named 'a'"),
         ("json", "1 AS a, 2 AS _timestamp", "_timestamp must be a timestamp"),
         ("json", "1 AS a, 2 AS _headers", "_headers of row 1"),
         ("json", "'k' AS _key, NULL AS a", "tombstones=True"),
@@ -349,10 +347,10 @@ def test_an_interrupt_aborts_only_the_current_write(db: Connection, make_ottla_t
 
 def test_a_failure_leaves_nothing_or_says_how_much(bootstrap: str, make_topic) -> None:
     topic = make_topic(3, {"max.message.bytes": "200000"})
-    rows = pa.table({"id": range(5001), "x": [0.5] * 5000 + [math.nan]})
+    rows = pa.table({"id": range(5001), "x": pa.array([0] * 5000 + [2**30], pa.date32())})
     count = f"SELECT count(*) FROM {topic}"
     with connect(bootstrap) as db:
-        with pytest.raises(AnalyticsError, match=r"row 5001.*\nno record was committed"):
+        with pytest.raises(AnalyticsError, match=r"column 'x'.*\nno record was committed"):
             db.write(topic, rows, key="id")
         with pytest.raises(KafkaError, match="no record was committed"):
             db.write(topic, pa.table({"text": ["a", "b" * 300_000]}))

@@ -9,6 +9,7 @@ MORE_MEMORY: Final = "raise the argument memory_limit= of connect()"
 """These two are added to exceptions, for tracebacks. The command has advice of its own for both."""
 
 OPTIONS: Final[Mapping[str, str]] = {
+    'bad_records="skip"': "--skip-bad-records",
     'format="json"': "--value-format json",
     'infer="all"': "--infer all",
     "keep_partitions=True": "--keep-partitions",

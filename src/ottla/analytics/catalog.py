@@ -16,23 +16,28 @@ import pyarrow as pa
 from ottla.analytics.database import identifier
 from ottla.analytics.engines.interface import Engine
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.rewriting.fractions import batch_as
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.latest import changes_schema, latest_query
 from ottla.analytics.scans.metadata import METADATA
 from ottla.analytics.scans.predicates import Condition
 from ottla.analytics.scans.scan import Scan
-from ottla.analytics.scans.table import Table, open_table
+from ottla.analytics.scans.table import LOOK_AHEAD_RECORDS, Table, open_table
 from ottla.analytics.settings import TableSettings
 from ottla.analytics.statement import Statement
 
 _LISTS_TABLES: Final = re.compile(r"\b(show|tables|information_schema|duckdb_|pg_|sqlite_)|^\W*desc\w*\W*$")
 _MISSING_TABLE: Final = re.compile(r'Table with name "?(.+?)"? does not exist')
-_MISSING_COLUMN: Final = re.compile("Referenced column .* not found|does not have a column named|Could not find key")
+_MISSING_COLUMN: Final = re.compile(
+    "Referenced (column|table) .* not found|does not have a column named|Could not find key|No matching columns"
+    "|Column .* (not found|does not exist)|because it is not a struct"
+)
+_WRONG_TYPE: Final = re.compile("No function matches|Cannot (compare|extract|mix)")
 _UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
 
 
 class OutdatedViewError(AnalyticsError):
-    """A ``latest`` view was declared before its topic's columns were known. The session repeats the statement."""
+    """A view or a statement was written before its topic's columns were known. The session repeats the statement."""
 
 
 class Catalog:
@@ -46,6 +51,8 @@ class Catalog:
         """The name of each topic's table."""
         self._views: dict[str, tuple[TopicView, TopicView]] = {}
         self._previous: dict[str, Table] = {}
+        self._defined_words: frozenset[str] = frozenset()
+        """The words of the user's views and macros."""
 
     def update(self, topics: Sequence[str]) -> None:
         """Declare the topics that the statement may need. Declaring all would be slow in a large cluster."""
@@ -56,6 +63,8 @@ class Catalog:
                     view.drop()
         self._names = names
         text = self.statement.text.lower()
+        if not self.statement.words.isdisjoint(("view", "macro", "function")):
+            self._defined_words |= self.statement.words
         lists_tables = _LISTS_TABLES.search(text) is not None
         for topic in names:
             if lists_tables or topic.lower() in text:
@@ -71,24 +80,51 @@ class Catalog:
         return False
 
     def adapt_views(self) -> None:
-        """Adapt the views to the columns of the topics that the statement has opened."""
+        """Adapt the views and the statement to the columns of the topics that it has opened."""
+        self.statement.adapt_spelling()
         for topic in self.statement.tables:
             for view in self._views.get(topic, ()):
                 if view.is_outdated():
                     view.create()
 
+    def words(self) -> frozenset[str]:
+        """Return the words of the statement, and of the views and macros that it may use."""
+        return self.statement.words | self._defined_words
+
     def table(self, topic: str) -> Table:
         """Return the statement's table of a topic, and open it if necessary."""
         tables = self.statement.tables
         if topic not in tables:
-            tables[topic] = open_table(self.statement.execution, topic, self.settings, self._previous.get(topic))
+            # If bad records are skipped, one "n/a" must not turn a field that the statement sums into JSON.
+            uniform = self.words() if self.settings.skip_bad_records else frozenset()
+            previous = self._previous.get(topic)
+            tables[topic] = open_table(self.statement.execution, topic, self.settings, previous, uniform)
             self._previous[topic] = tables[topic]
         return tables[topic]
 
+    def resolve(self, error: duckdb.BinderException) -> bool:
+        """Return True if the statement may bind now, with another spelling or the columns of the whole topics."""
+        statement = self.statement
+        summary = str(error).partition("\n")[0]
+        is_missing = _MISSING_COLUMN.search(summary) is not None
+        if is_missing and statement.respell(summary):
+            return True
+        is_widened = False
+        for table in statement.tables.values():
+            # Any other error may be due to a type, but is more likely a mistake.
+            if table.is_sampled and (is_missing or table.unseen_records() <= LOOK_AHEAD_RECORDS):
+                statement.restart()
+                if table.look_at_all(statement.execution):
+                    table.widenings += 1
+                    is_widened = True
+        if is_widened:
+            statement.adapt_spelling(again=True)
+        return is_widened
+
     def explain(self, error: duckdb.Error) -> duckdb.Error:
-        """Return a more helpful error for a table or column that does not exist, and other errors as they are."""
-        if _MISSING_COLUMN.search(str(error)) and any(table.is_sampled for table in self.statement.tables.values()):
-            return type(error)(f'{error}\nFor a field that few records have, use infer="all".')
+        """Return a more helpful error for a table or column that does not fit, and other errors as they are."""
+        if advice := self._type_advice(error):
+            return type(error)(f"{error}\n{advice}")
         missing = _MISSING_TABLE.search(str(error))
         if missing is None or missing[1] in self._names.values() or not isinstance(error, duckdb.CatalogException):
             return self._with_quoting_hint(error)
@@ -110,6 +146,20 @@ class Catalog:
             for view in views:
                 view.release()
         self._views.clear()
+
+    def _type_advice(self, error: duckdb.Error) -> str | None:
+        if not isinstance(error, duckdb.BinderException | duckdb.ConversionException):
+            return None
+        for topic, table in self.statement.tables.items():
+            named = [name for name in table.decoder.mixed_fields() if name.lower() in self.statement.words]
+            if named and not _MISSING_COLUMN.search(str(error)):
+                return (
+                    f"The field {named[0]} of {topic} has values of several types, so it is JSON. Use ->> '$' for "
+                    'its text, try_cast for one type, or bad_records="skip" to skip rare ones.'
+                )
+            if table.is_sampled and _WRONG_TYPE.search(str(error)):
+                return 'The types were inferred from a sample. For those of all records, use infer="all".'
+        return None
 
     def _with_quoting_hint(self, error: duckdb.Error) -> duckdb.Error:
         if isinstance(error, duckdb.ParserException | duckdb.CatalogException | duckdb.BinderException):
@@ -162,7 +212,10 @@ class TopicView:
     def schema(self) -> pa.Schema:
         with self.execution.recording_failure():
             decoder = self._catalog.table(self._topic).decoder
-        return changes_schema(decoder) if self._latest else pa.schema([*decoder.schema, *METADATA])
+            if self._catalog.statement.adapt_spelling():
+                raise OutdatedViewError(self._name)
+        with_doubles = decoder.schema_with_doubles(latest=self._latest)
+        return self._catalog.statement.presented(self._exact_schema(), with_doubles)
 
     def estimated_rows(self) -> int:
         with self.execution.recording_failure():
@@ -173,14 +226,22 @@ class TopicView:
         with execution.recording_failure():
             if self.is_outdated():
                 raise OutdatedViewError(self._name)
-            yield from Scan(
+            exact = self._exact_schema()
+            scan = Scan(
                 execution,
                 self._catalog.table(self._topic),
                 self._catalog.settings,
-                schema=schema,
+                schema=pa.schema(map(exact.field, schema.names)),
                 conditions=conditions,
                 changes=self._latest,
-            ).batches()
+                words=self._catalog.words(),
+            )
+            for batch in scan.batches():
+                yield batch_as(batch, schema)
+
+    def _exact_schema(self) -> pa.Schema:
+        decoder = self._catalog.table(self._topic).decoder
+        return changes_schema(decoder) if self._latest else pa.schema([*decoder.schema, *METADATA])
 
     def _query(self) -> str:
         if not self._latest:

@@ -6,6 +6,7 @@ no year 10000.
 
 from base64 import b64encode
 from collections.abc import Callable
+from contextlib import suppress
 from functools import cache
 from itertools import islice
 from typing import Any, Final
@@ -16,8 +17,10 @@ import pyarrow as pa
 from duckdb.sqltypes import DuckDBPyType
 
 from ottla.analytics.errors import AnalyticsError
+from ottla.formats.detection.detector import JSON_ERRORS, parse_json
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.values.decimals import abbreviated
+from ottla.formats.values.json_numbers import encode_decimals
 
 _TEXT: Final = "cell::VARCHAR"
 _ISO_8601: Final = r"""
@@ -69,10 +72,12 @@ def _each(array: pa.Array, convert: Callable[[Any], Any]) -> list[Any]:
 
 
 def _json(text: str) -> msgspec.Raw:
-    try:
+    with suppress(msgspec.DecodeError):
         return msgspec.Raw(msgspec.json.format(text, indent=-1))
-    except msgspec.DecodeError:
-        # DuckDB also accepts NaN and trailing commas.
+    try:
+        return msgspec.Raw(encode_decimals(schemaless_json(parse_json(text.encode()))))  # NaN becomes a string.
+    except JSON_ERRORS:
+        # DuckDB also accepts trailing commas.
         raise UnprintableError(f"{abbreviated(text)!r} is not standard JSON") from None
 
 

@@ -14,6 +14,7 @@ from duckdb import StatementType
 from ottla.analytics.catalog import qualified, table_names
 from ottla.analytics.database import Column, Parameters, Parsed, arrow_type, may_write_files, parse
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.field_names import FieldNames
 from ottla.analytics.files.csv import CsvSettings
 from ottla.analytics.files.views import CsvViews
 from ottla.analytics.frames import register_frame
@@ -133,8 +134,7 @@ class Connection:
         skipped: Mapping[str, int] = {}
         for parsed in earlier:
             result = self._start(parsed, None, skipped)
-            for _ in result.batches(lossless=True):
-                pass
+            result._run_to_end()  # noqa: SLF001 - not for users
             skipped = result.skipped
         return self._start(last, parameters, skipped)
 
@@ -169,11 +169,11 @@ class Connection:
             write_table, execution=self._writing, registry=self.registry, producer_arguments=arguments, warn=self.warn
         )
         if not isinstance(data, Result):
-            return write(data, {}, target, source_formats={})
-        batches = data.batches()
+            return write(data, {}, target, source_formats={}, field_names=FieldNames())
+        batches = data.batches(complete=True)
         sql_types = {column.name: column.type for column in data.columns}
         formats = {} if target.key is not None else data._binary_formats()  # noqa: SLF001 - not for users
-        return write(batches, sql_types, target, source_formats=formats)
+        return write(batches, sql_types, target, source_formats=formats, field_names=data.field_names)
 
     def interrupt(self) -> None:
         """Make the current statement or write raise ``duckdb.InterruptException``."""
@@ -226,7 +226,7 @@ class Connection:
         def start() -> list[Column]:
             self._declare_topics(statement)
             if parsed.type == StatementType.SELECT:
-                signature = self._session.engine.bind(statement.text, statement.parameters)
+                signature = self._session.bind(statement)
                 if not signature.writes and not may_write_files(parsed):
                     return signature.columns
             return self._execute(statement)
@@ -236,7 +236,7 @@ class Connection:
 
     def _describe(self, statement: Statement) -> list[Column]:
         self._declare_topics(statement)
-        signature = self._session.engine.bind(statement.text, statement.parameters)
+        signature = self._session.bind(statement)
         if signature.why_unknown:
             raise AnalyticsError(signature.why_unknown)
         return signature.columns

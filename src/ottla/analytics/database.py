@@ -9,6 +9,8 @@ import pyarrow as pa
 from duckdb.sqltypes import DuckDBPyType
 from msgspec import Struct
 
+from ottla.analytics.rewriting.fractions import CREATE_MACRO
+
 RELEASE: Final = tuple(map(int, duckdb.__version__.split(".")[:2]))
 """The major and minor version of DuckDB."""
 
@@ -63,6 +65,7 @@ def open_database(
     )
     database.execute("CREATE SCHEMA public; CREATE SCHEMA latest; SET search_path = 'main,public'")
     database.execute("SET enable_progress_bar = false")
+    database.execute(CREATE_MACRO)
     if sandboxed:
         database.execute(_SANDBOX)
     return database

@@ -12,7 +12,7 @@ from typing import Any, Final
 import msgspec
 
 from ottla.analytics.database import Column
-from ottla.analytics.tokens import Edit, Token, edited, tokens_of
+from ottla.analytics.rewriting.tokens import Edit, Token, edited, tokens_of
 
 NAME: Final = "_headers"
 _TYPE: Final = 'STRUCT("name" VARCHAR, "value" BLOB)[]'

@@ -14,6 +14,9 @@ from ottla.analytics import display, exactness, frames
 from ottla.analytics.database import Column, batches_of
 from ottla.analytics.engines.interface import BATCH_ROWS, Form, Output
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.field_names import FieldNames
+from ottla.analytics.rewriting import fractions
+from ottla.analytics.scans.table import LOOK_AHEAD_RECORDS
 from ottla.analytics.session import Session
 from ottla.analytics.statement import Statement
 from ottla.analytics.writing.records import WriteOptions
@@ -56,12 +59,18 @@ class Result:
         """``Connection.write``. The reference also keeps the connection open."""
         self._skipped_earlier = Counter(skipped)
         self._rows: Iterator[Row] | None = None
+        self._has_final_columns = False
         self._is_closed = False
 
     @property
     def skipped(self) -> dict[str, int]:
         """The number of bad records that the statements of the text have skipped so far, by topic."""
         return dict(self._skipped_earlier + self._statement.execution.skipped())
+
+    @property
+    def field_names(self) -> FieldNames:
+        """The names that the fields of the statement's topics have in their records, for a copy of the rows."""
+        return self._statement.field_names()
 
     def fetchone(self) -> Row | None:
         """Return the next row, or None after the last."""
@@ -77,14 +86,17 @@ class Result:
 
     def __iter__(self) -> Iterator[Row]:
         if self._rows is None:
-            self._rows = _Rows(_Stream(self._session, self._statement, self._pages)) if self.columns else iter(())
+            self._rows = _Rows(self._stream(self._pages, complete=False)) if self.columns else iter(())
         return self._rows
 
-    def batches(self, *, lossless: bool = False) -> pa.RecordBatchReader:
-        """Stream the rows. With ``lossless``, types that Arrow lacks are DuckDB's extension types."""
+    def batches(self, *, lossless: bool = False, complete: bool = False) -> pa.RecordBatchReader:
+        """Stream the rows. With ``lossless``, types that Arrow lacks are DuckDB's extension types.
+
+        With ``complete``, the columns are checked with all records before the first batch, however many they are.
+        """
         if not self.columns:
             return pa.table({}).to_reader()
-        stream = _Stream(self._session, self._statement, lambda: self._batches(lossless=lossless))
+        stream = self._stream(lambda: self._batches(lossless=lossless), complete=complete)
         return pa.RecordBatchReader.from_batches(stream.ready[0].schema, filter(len, stream))
 
     def arrow(self) -> pa.Table:
@@ -93,13 +105,16 @@ class Result:
             return pa.table({})
         return self._session.run(self._statement, lambda: pa.Table.from_batches(self._batches(lossless=False)))
 
-    def df(self) -> "pandas.DataFrame":
-        """Return all rows for pandas. Decimals are ``Decimal`` objects, and integers with NULL have nullable types."""
-        return frames.to_pandas(self.arrow(), self.columns)
+    def df(self, *, decimals: bool = False) -> "pandas.DataFrame":
+        """Return all rows for pandas. Integers with NULL have nullable types.
 
-    def pl(self) -> "polars.DataFrame":
-        """Return all rows for Polars."""
-        return frames.to_polars(self.arrow(), self.columns)
+        Fractions without a schema are floats. With ``decimals`` they are ``Decimal`` objects, like declared decimals.
+        """
+        return frames.to_pandas(self.arrow() if decimals else self._with_floats(), self.columns)
+
+    def pl(self, *, decimals: bool = False) -> "polars.DataFrame":
+        """Return all rows for Polars. Fractions without a schema are floats, unless ``decimals`` is set."""
+        return frames.to_polars(self.arrow() if decimals else self._with_floats(), self.columns)
 
     def to_topic(self, topic: str, **options: Unpack[WriteOptions]) -> int:
         """Write the rows to a topic, as ``Connection.write`` does. Return their number."""
@@ -162,6 +177,51 @@ class Result:
                 break
         return display.preview_of(converter, pa.Table.from_batches(batches), self.columns, sum(self.skipped.values()))
 
+    def _with_floats(self) -> pa.Table:
+        """Return all rows, with doubles for the decimals that would be doubles if the tables' fractions were."""
+        table = self.arrow()
+        targets = [fractions.with_doubles_for(kind, None) for kind in table.schema.types]
+        if not self._statement.has_fractions or targets == table.schema.types:
+            return table
+        # A statement that has run once cannot be bound again, so all its fractions become doubles.
+        if self._statement.stored_rows is None and (others := self._session.run(self._statement, self._bind_doubles)):
+            targets = list(map(fractions.with_doubles_for, table.schema.types, (column.type for column in others)))
+        return pa.Table.from_arrays(list(map(fractions.to_doubles, table.columns, targets)), table.column_names)
+
+    def _bind_doubles(self) -> list[Column] | None:
+        statement = self._statement
+        before = statement.reads_doubles
+        statement.reads_doubles = True
+        try:
+            return self._session.bind(statement).columns
+        except duckdb.BinderException:
+            return None
+        finally:
+            statement.reads_doubles = before
+
+    def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool) -> "_Stream[T]":
+        """Begin a stream. If unread records may still widen its columns, first run the statement to its end."""
+        stream = _Stream(self._session, self._statement, open_parts)
+        if stream.is_finished or not self._may_widen(complete=complete):
+            return stream
+        self._run_to_end()
+        self._has_final_columns = True
+        return _Stream(self._session, self._statement, open_parts)
+
+    def _run_to_end(self) -> None:
+        """Run the statement, and discard its rows."""
+        if self.columns:
+            self._session.run(self._statement, lambda: deque(self._batches(lossless=True), maxlen=0))
+
+    def _may_widen(self, *, complete: bool) -> bool:
+        statement = self._statement
+        tables = [table for table in statement.tables.values() if table.is_sampled]
+        if self._has_final_columns or statement.stored_rows is not None or not tables:
+            return False
+        # The reader of a large topic may want only its first rows.
+        is_quick = statement.execution.progress.expected <= LOOK_AHEAD_RECORDS
+        return complete or (is_quick and any(table.decoder.is_schemaless for table in tables))
+
     def _pages(self) -> Iterator[list[Row]]:
         if exactness.may_have_nanoseconds(self._current_columns()):
             yield from self._checked_pages()
@@ -193,21 +253,26 @@ class Result:
         statement = self._statement
         if statement.stored_rows is not None or not any(table.widenings for table in statement.tables.values()):
             return self.columns
-        return self._session.engine.bind(statement.text, statement.parameters).columns
+        return self._session.bind(statement).columns
 
     def _batches(self, *, lossless: bool) -> Iterator[pa.RecordBatch]:
         """Yield at least one batch, so that an empty result has a schema."""
         self._session.database.execute(f"SET arrow_lossless_conversion = {lossless}")
         reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader())
+        names = [column.name for column in self.columns]
+        is_renamed = self._statement.sql != self._statement.text
         is_empty = True
         for batch in batches_of(reader):
             for values, column in zip(batch.columns, self.columns, strict=True):
                 exactness.check_arrow(values, column, lossless=lossless)
             is_empty = False
-            yield batch
+            yield batch.rename_columns(names) if is_renamed else batch
         self._statement.verify()
         if is_empty:
-            yield pa.RecordBatch.from_arrays([pa.nulls(0, kind) for kind in reader.schema.types], schema=reader.schema)
+            empty = pa.RecordBatch.from_arrays(
+                [pa.nulls(0, kind) for kind in reader.schema.types], schema=reader.schema
+            )
+            yield empty.rename_columns(names) if is_renamed else empty
 
     def _submit(self, form: Form) -> Output:
         if self._is_closed:
@@ -227,12 +292,12 @@ class _Stream(Iterator[T]):
         self._session = session
         self._open_parts = open_parts
         self.ready = session.run(statement, self._begin, keep_open=True)
-        self._is_finished = len(self.ready) < 2
+        self.is_finished = len(self.ready) < 2
 
     def __next__(self) -> T:
-        if not self.ready and not self._is_finished:
+        if not self.ready and not self.is_finished:
             self.ready = self._session.resume(self._run_number, lambda: self._take(1))
-            self._is_finished = not self.ready
+            self.is_finished = not self.ready
         if not self.ready:
             raise StopIteration
         return self.ready.pop(0)

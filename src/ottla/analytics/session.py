@@ -15,14 +15,16 @@ from tempfile import mkdtemp
 from typing import Final, TypeVar
 
 import duckdb
+from msgspec.structs import replace
 
 from ottla.analytics import advice, headers
 from ottla.analytics.catalog import Catalog, OutdatedViewError
 from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.engines import engine_for
-from ottla.analytics.engines.interface import Form, Output
+from ottla.analytics.engines.interface import Form, Output, Signature
 from ottla.analytics.errors import AnalyticsError, BadRecordError, CompactedError
+from ottla.analytics.rewriting.fractions import without_conversions
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
 from ottla.analytics.settings import ClientSettings, TableSettings
@@ -109,13 +111,19 @@ class Session:
         check_open()
         return self._exclusively(step)
 
+    def bind(self, statement: Statement) -> Signature:
+        """Bind a statement, from an action of ``run``."""
+        signature = self.engine.bind(statement.sql, statement.parameters)
+        return replace(signature, columns=statement.as_written(signature.columns))
+
     def submit(self, statement: Statement, form: Form) -> Output:
         """Start a statement in DuckDB, from an action of ``run``. Its output is open until the run ends."""
         if statement.stored_rows is None:
-            output = self.engine.submit(statement.text, statement.parameters, form)
+            output = self.engine.submit(statement.sql, statement.parameters, form)
         else:
             output = self.engine.submit(f"FROM {statement.stored_rows.name}", None, form)
         self.outputs.callback(output.close)
+        output.columns = statement.as_written(output.columns)
         return output
 
     def is_idle(self) -> bool:
@@ -163,6 +171,7 @@ class Session:
         if isinstance(cause, WiderColumnsError):
             table = statement.tables[cause.topic]
             table.decoder = cause.decoder
+            table.widest = None
             table.widenings += 1
         return cause
 
@@ -171,6 +180,11 @@ class Session:
             return self.catalog.declare_missing(error)
         if isinstance(error, CompactedError):
             return self.catalog.statement.execution.is_repeatable
+        if isinstance(error, duckdb.BinderException):
+            try:
+                return self.catalog.resolve(error)
+            finally:
+                self._end_run()
         return isinstance(error, WiderColumnsError | OutdatedViewError)
 
     def _explained(self, error: Exception) -> Exception:
@@ -185,7 +199,8 @@ class Session:
         if isinstance(error, duckdb.BinderException) and (key_error := self.catalog.statement.key_error()):
             return key_error
         if isinstance(error, duckdb.Error):
-            return self.catalog.explain(error)
+            message = without_conversions(str(error))
+            return self.catalog.explain(error if message == str(error) else type(error)(message))
         return error
 
     def _exclusively(self, action: Callable[[], T]) -> T:

@@ -1,12 +1,24 @@
 """One SQL statement, and the topics that it has opened."""
 
+from collections.abc import Iterator, Sequence
+from functools import cached_property
+from itertools import islice, pairwise
 from typing import Final
 
-from ottla.analytics.database import Parameters, words_of
+import pyarrow as pa
+
+from ottla.analytics.database import Column, Parameters, words_of
 from ottla.analytics.engines.interface import Handle
+from ottla.analytics.field_names import FieldNames
+from ottla.analytics.rewriting.fractions import with_conversions, without_conversions
+from ottla.analytics.rewriting.spellings import Spelling, spellings
+from ottla.analytics.rewriting.tokens import tokens_of
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.table import Table
+
+_SPELLINGS_MAX: Final = 256
+_PATTERN_WORDS: Final = ("like", "ilike", "glob", "similar", "not")
 
 REPEATS_MAX: Final = 5
 """How often compaction can restart a statement before it has a result."""
@@ -22,7 +34,63 @@ class Statement:
         self.execution = Execution(cluster)
         self.stored_rows: Handle | None = None
         """The result of a statement that must run only once, because it is not a plain query."""
+        self.reads_doubles = "summarize" in text.lower() and "summarize" in self.words
+        """Whether its tables have doubles for the fractions without a schema. SUMMARIZE has no place for a cast."""
+        self.has_fractions = False
+        """Whether any of its tables has such fractions."""
         self._is_interrupted = False
+        self._hidden_names: set[tuple[str, str]] = set()
+        self._spelling = Spelling(text, {})
+        self._other_spellings: Iterator[Spelling] = iter(())
+
+    @property
+    def sql(self) -> str:
+        """The text for DuckDB."""
+        return with_conversions(self._spelling.text)
+
+    @cached_property
+    def words(self) -> frozenset[str]:
+        """Its names, keywords and signs, in lower case."""
+        names = [token.name.lower() for token in tokens_of(self.text)]
+        # ``* LIKE 'a%'`` is short for ``COLUMNS``.
+        has_pattern = any(first == "*" and second in _PATTERN_WORDS for first, second in pairwise(names))
+        return frozenset([*names, "columns"] if has_pattern else names)
+
+    def field_names(self) -> FieldNames:
+        return FieldNames.of_all(table.decoder.field_names for table in self.tables.values())
+
+    def as_written(self, columns: Sequence[Column]) -> list[Column]:
+        """Return the columns of ``sql`` with the names that they have for ``text``."""
+        names = self._spelling.names
+        return [
+            Column(name=names.get(column.name) or without_conversions(column.name), type=column.type)
+            for column in columns
+        ]
+
+    def adapt_spelling(self, *, again: bool = False) -> bool:
+        """Spell the names of fields as the tables have them. Return True if that changes ``sql``."""
+        hidden = {pair for table in self.tables.values() for pair in table.decoder.field_names.hidden()}
+        if hidden == self._hidden_names and not again:
+            return False
+        previous = self._spelling
+        self._hidden_names = hidden
+        self._other_spellings = islice(spellings(self.text, hidden), _SPELLINGS_MAX)
+        self._spelling = next(self._other_spellings)
+        return self._spelling != previous
+
+    def respell(self, missing: str) -> bool:
+        """Return True if a message about a missing column is due to the spelling, and there is another one."""
+        if not any(name in missing for name in self._spelling.names):
+            return False
+        spelling = next(self._other_spellings, None)
+        self._spelling = spelling or self._spelling
+        return spelling is not None
+
+    def presented(self, exact: pa.Schema, with_doubles: pa.Schema) -> pa.Schema:
+        """Return a table's columns for DuckDB. ``with_doubles`` are those of them that can have inferred decimals."""
+        changed = {field.name: field for field in with_doubles if field != exact.field(field.name)}
+        self.has_fractions = self.has_fractions or bool(changed)
+        return pa.schema(changed.get(field.name, field) for field in exact) if self.reads_doubles else exact
 
     def restart(self, repeats: int = 0) -> None:
         """Begin another run, after ``repeats`` that compaction has ended."""

@@ -164,7 +164,7 @@ def test_each_record_is_read_back_exactly_or_reported(seed):
     kept = 0
     for _ in range(30):
         rows = [{"o": nested(random, "o")} for _ in range(9)]
-        table = Table(list(map(json.dumps, rows)), sampled=random.randrange(9))
+        table = Table(list(map(json.dumps, rows)), sampled=random.randrange(9), uniform="nslo")
         if "json" not in str(table.arrow.schema):
             expected = [row for offset, row in enumerate(rows) if offset not in table.bad]
             assert comparable(table.arrow.to_pylist()) == comparable(expected)

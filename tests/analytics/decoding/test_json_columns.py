@@ -43,6 +43,14 @@ def objects(*values: str) -> list[str]:
         ),
         (["[]", "[1.5, null]", "null"], "DECIMAL(20,1)[]", ["[]", "[1.5, NULL]", None]),
         (['["EUR", 1.10]'], "JSON[]", None),
+        (["1", '"1"', "true", "[1.10]", '{"b":NaN}'], "JSON", None),
+        (['"1995-03-15"', "7"], "JSON", None),
+        (['[{"b": 1}]', '[{"b": []}]'], "STRUCT(b JSON)[]", ["[{'b': 1}]", "[{'b': '[]'}]"]),
+        (["1", "1.5", "NaN", "-Infinity"], "DOUBLE", ["1.0", "1.5", "nan", "-inf"]),
+        (["1.123456789012345678", "NaN"], "DOUBLE", ["1.1234567890123457", "nan"]),
+        (["1", "1" * 39], "DOUBLE", ["1.0", "1.111111111111111e+38"]),
+        (["1.5", "1e999999999"], "DOUBLE", ["1.5", "inf"]),
+        (["1e-30", "1.123456789012345678"], "DOUBLE", ["1e-30", "1.1234567890123457"]),
         (
             ["{}", '{"x": 1, "X": 2}'],
             "STRUCT(x BIGINT, X_1 BIGINT)",
@@ -72,14 +80,15 @@ def test_sums_of_json_numbers_are_exact():
         ("1.5", "1e999999999", "more than 4,000 digits"),
         ("1.5", "0." + "1" * 37, "decimal places"),
         ("1", "1e" + "9" * 30, "not valid JSON"),
-        ("1", "NaN", "not valid JSON"),
+        ("1", "NaNa", "not valid JSON"),
+        ("1", '[NaN, "\\ud800"]', "not valid JSON"),
         ('"x"', '"\\ud800"', "not valid JSON"),
         ('[{"b": 1}]', '[{"b": 1}, {"b": []}]', "field a[].b: [] does not fit BIGINT"),
         pytest.param("1", "[" * 100_000, "not valid JSON", id="deep"),
     ],
 )
-def test_a_value_that_does_not_fit_is_a_bad_record(good, bad, reason, sampled):
-    table = Table(objects(good, good, good, good, bad, good), sampled=sampled)
+def test_a_value_that_does_not_fit_a_uniform_field_is_a_bad_record(good, bad, reason, sampled):
+    table = Table(objects(good, good, good, good, bad, good), sampled=sampled, uniform={"a", "b"})
     assert list(table.bad) == [4]
     assert reason in table.bad[4]
     assert table.arrow == Table(objects(good) * 5).arrow
@@ -88,7 +97,7 @@ def test_a_value_that_does_not_fit_is_a_bad_record(good, bad, reason, sampled):
 @pytest.mark.parametrize(
     "bad",
     [
-        ['{"a": 1}\n{"a": 2}', ""],
+        ['{"a": 1}\n{"a": 2}'],
         ['{"a":', "1}", '{"a": 1},{"a": 2}'],
         ["[1]", "7"],
         ['{"schema": null, "payload": {"a": 1}}'],
@@ -101,14 +110,15 @@ def test_records_are_neither_merged_nor_split(bad):
 
 
 def test_only_a_valid_record_widens_the_columns():
-    table = Table(['{"a": 1}', '{"a": "x", "junk": 1}', '{"a": 2, "late": true}'], sampled=1)
+    table = Table(['{"a": 1}', '{"a": "x", "junk": 1}', '{"a": 2, "late": true}'], sampled=1, uniform={"a"})
     assert str(table.widening) == "topic orders, partition 0, offset 2: field late is not among the columns"
     assert table.sql("FROM records") == [(None, 1, None), (None, 2, True)]
 
 
-def test_strings_mixed_with_other_scalars_are_text():
-    table = Table(objects("1.10", '"1.10"', '"ok"', "true") * 10)
-    assert (table.types["a"], table.texts("a")) == ("VARCHAR", ["1.10", "1.10", "ok", "true"] * 10)
+def test_blank_values_have_no_rows_and_do_not_decide_the_format():
+    table = Table(["", "", " ", "\r", "", '{"a": 1}', ""])
+    assert (table.values("a"), table.bad) == ([1], {})
+    assert Table(["", "text", " "]).values("_value") == ["", "text", " "]
 
 
 def test_fields_of_mixed_types_are_json_and_objects_with_many_names_are_maps():

@@ -38,8 +38,10 @@ def batches(records: Iterable[Sent | bytes | str | None], size: int = 3) -> list
 class Table:
     """All columns of some records. The decoder is inferred from the first `sampled`, then widened."""
 
-    def __init__(self, records, registry=None, *, topic="orders", sampled=None, declared=None, latest=False) -> None:
-        self.decoder = TopicDecoder.infer(topic, batches(records[:sampled]), registry, declared)
+    def __init__(
+        self, records, registry=None, *, topic="orders", sampled=None, declared=None, latest=False, uniform=()
+    ) -> None:
+        self.decoder = TopicDecoder.infer(topic, batches(records[:sampled]), registry, declared, frozenset(uniform))
         self.widening = None
         try:
             self._decode(batches(records), latest=latest)

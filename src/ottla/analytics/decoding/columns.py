@@ -4,13 +4,13 @@ The type of a column is a ``DataType`` that DuckDB holds exactly. Every part of 
 ``null`` means that no value has been seen yet. Its ``name`` says where it comes from, unless that is a schema.
 """
 
-from collections.abc import Iterable, Mapping, Sequence
-from itertools import count
+from collections.abc import Mapping
 from typing import Final
 
 import pyarrow as pa
 from msgspec.structs import replace
 
+from ottla.analytics.field_names import RESERVED, sql_names
 from ottla.formats.detection.keys import WindowKind
 from ottla.formats.types.arrow import DECIMAL128_DIGITS, arrow_type, from_arrow
 from ottla.formats.types.expansion import ANY
@@ -21,14 +21,17 @@ VALUE: Final = "_value"
 """The column of a value that has no fields."""
 INFERRED: Final = "inferred"
 """The name of a type that was inferred from JSON, and may become one of another kind."""
+LONG: Final = "inferred, with more digits than a double"
+ROUNDED: Final = "inferred, and rounded"
+"""The names of a decimal and of a double that inference has widened beyond ``INFERRED``."""
+INFERRED_NAMES: Final = (INFERRED, LONG, ROUNDED)
 DECLARED: Final = "declared"
 """The name of a type that the user has declared. It is never widened, and values are converted to it."""
 UNKNOWN: Final = DataType("null")
 STRING: Final = DataType("string")
-ANY_AS_TEXT: Final = DataType("string", name=DECLARED)
-"""Holds any value, as a declared VARCHAR does. Unlike in JSON, strings have no quotes that would defeat LIKE."""
+MIXED: Final = replace(ANY, name=INFERRED)
+"""A field of JSON without a schema that has values of several types."""
 BIGINT_DIGITS: Final = 19
-RESERVED: Final = (KEY, "_partition", "_offset", "_timestamp", "_headers")
 KEY_FIELD: Final = "key"
 TIME_FIELDS: Final[Mapping[WindowKind, tuple[str, ...]]] = {
     "time": ("window_start",),
@@ -43,7 +46,7 @@ def value_columns(value_type: DataType) -> dict[str, DataType]:
         return {}
     if value_type.kind != "struct":
         return {VALUE: value_type}
-    names = _unique_names([field.name for field in value_type.fields], RESERVED)
+    names = sql_names([field.name for field in value_type.fields], RESERVED)
     return dict(zip(names, value_type.children, strict=True))
 
 
@@ -76,11 +79,19 @@ def to_arrow(column: DataType) -> pa.DataType:
         case "map":
             return pa.map_(to_arrow(column.key), to_arrow(column.item))
         case "struct" if column.fields:
-            names = _unique_names([field.name for field in column.fields])
+            names = sql_names([field.name for field in column.fields])
             return pa.struct(zip(names, map(to_arrow, column.children), strict=True))
         case "struct" | "any":
             return pa.json_()
     return arrow_type(column)
+
+
+def with_doubles(column: DataType) -> DataType:
+    """Return a type with DOUBLE for the fractions that no schema makes decimals, as DuckDB reads them from a file."""
+    if column.kind == "decimal" and column.scale and column.name in INFERRED_NAMES:
+        return DataType("float64")
+    fields = tuple(replace(field, type=with_doubles(field.type)) for field in column.fields)
+    return replace(column, fields=fields, items=column.items and with_doubles(column.items))
 
 
 def declared_type(arrow: pa.DataType) -> DataType:
@@ -118,21 +129,3 @@ def type_name(column: DataType) -> str:
         return str(column)
     names = {"string": "VARCHAR", "bytes": "BLOB", "array": "LIST", "any": "JSON"}
     return names.get(column.kind, column.sql_name)
-
-
-def _unique_names(names: Sequence[str], reserved: Iterable[str] = ()) -> list[str]:
-    """Return names that differ in more than case, which SQL ignores: ``id, ID_1`` for ``id, ID``."""
-    original = {name.lower() for name in names}
-    taken = {"", *reserved}
-    unique = []
-    for name in names:
-        chosen = name
-        # Arrow's C interface ends a name at a zero byte.
-        if name.lower() in taken or "\0" in name:
-            for number in count(1):
-                chosen = f"{name}_{number}".replace("\0", "")
-                if chosen.lower() not in taken and chosen.lower() not in original:
-                    break
-        taken.add(chosen.lower())
-        unique.append(chosen)
-    return unique

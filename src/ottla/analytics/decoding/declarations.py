@@ -5,7 +5,8 @@ from collections.abc import Mapping
 from msgspec.structs import replace
 
 from ottla.analytics.decoding.changes import row_type
-from ottla.analytics.decoding.columns import RESERVED, value_columns
+from ottla.analytics.decoding.columns import value_columns
+from ottla.analytics.field_names import RESERVED
 from ottla.formats.types.model import DataType, Field
 
 

@@ -5,6 +5,7 @@ The whole of every value is checked, whichever of its columns a statement select
 
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
+from functools import cached_property
 from typing import Any, Final
 
 import msgspec
@@ -14,7 +15,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.analytics.decoding import changes
-from ottla.analytics.decoding.columns import KEY, VALUE, declared_type, to_arrow, value_columns
+from ottla.analytics.decoding.columns import KEY, MIXED, VALUE, declared_type, to_arrow, value_columns, with_doubles
 from ottla.analytics.decoding.encodings import BINARY, TEXT
 from ottla.analytics.decoding.json_rows import JsonRows
 from ottla.analytics.decoding.parts import PartDecoder, Reading, Widening
@@ -22,6 +23,7 @@ from ottla.analytics.decoding.records import Records, Serialized
 from ottla.analytics.decoding.subjects import Subjects
 from ottla.analytics.decoding.writers import SCHEMALESS
 from ottla.analytics.errors import AnalyticsError, BadRecordError
+from ottla.analytics.field_names import FieldNames
 from ottla.client import RecordBatch
 from ottla.formats.detection.detector import Detected
 from ottla.formats.framing import Part
@@ -32,6 +34,8 @@ from ottla.formats.types.model import DataType
 _INFERRED_RECORDS: Final = 1000
 """Inference is slower than decoding, so it starts with about this many records of a sample."""
 _PART_ERRORS: Final = (AnalyticsError, RegistryClientError)
+_SELECTING_WORDS: Final = frozenset(("exclude", "except", "columns", "natural"))
+"""With these, a statement can use a column that it does not name, without using all."""
 _canonical_json: Final = msgspec.json.Encoder(order="sorted", decimal_format="number").encode
 
 
@@ -83,7 +87,7 @@ class TopicDecoder:
         self._successor: TopicDecoder | None = None
         """A decoder with the same columns and more exact types, such as text for a column that had only nulls."""
         self._json_rows: JsonRows | None = None
-        if value.encoding is SCHEMALESS and value.declared is None:
+        if self.is_schemaless:
             with suppress(ValueError):
                 self._json_rows = JsonRows(value.type)
 
@@ -94,8 +98,12 @@ class TopicDecoder:
         sample: Sequence[RecordBatch],
         registry: RegistryClient | None,
         declared: Mapping[str, pa.DataType] | None = None,
+        uniform: frozenset[str] = frozenset(),
     ) -> "TopicDecoder":
-        """Return the decoder for a sample of a topic, which may be empty. ``declared`` overrides or adds columns."""
+        """Return the decoder for a sample of a topic, which may be empty. ``declared`` overrides or adds columns.
+
+        In the fields that ``uniform`` names in lower case, a value of an unusual type is a bad record.
+        """
         try:
             types = {name: declared_type(arrow) for name, arrow in (declared or {}).items()}
         except ValueError as error:
@@ -104,8 +112,47 @@ class TopicDecoder:
         key_subjects = None if registry is None else Subjects(registry, topic, "key")
         value_subjects = None if registry is None else Subjects(registry, topic, "value")
         key = PartDecoder(topic=topic, subjects=key_subjects, declared=whole.get(KEY))
-        value = PartDecoder(topic=topic, subjects=value_subjects, declared=whole.get(VALUE), declared_columns=types)
+        value = PartDecoder(
+            topic=topic, subjects=value_subjects, declared=whole.get(VALUE), declared_columns=types, uniform=uniform
+        )
         return cls(key, value).refreshed(sample)
+
+    @property
+    def is_schemaless(self) -> bool:
+        """True if the columns are those of the JSON values that have been seen."""
+        return self._value.encoding is SCHEMALESS and self._value.declared is None
+
+    @cached_property
+    def field_names(self) -> FieldNames:
+        return FieldNames.of_topic(self._key.type, [self._value.type, self._row or self._value.type])
+
+    def can_replace(self, narrower: "TopicDecoder", selected: Collection[str], words: frozenset[str]) -> bool:
+        """Return True if a statement that was bound with fewer or narrower columns would be the same with these.
+
+        It reads the ``selected`` columns, and has these ``words``. A plain ``*`` selects all columns.
+        """
+        known = narrower.schema.names
+        if all(name in selected for name in known) or not words.isdisjoint(_SELECTING_WORDS):
+            return False
+        own_names = self.field_names.columns
+        if any(own_names.get(name, name).lower() in words for name in set(self.schema.names).difference(known)):
+            return False
+        return all(
+            name in self.schema.names
+            and self.schema.field(name) == narrower.schema.field(name)
+            and own_names.get(name) == narrower.field_names.columns.get(name)
+            for name in known
+            if name in selected
+        )
+
+    def mixed_fields(self) -> list[str]:
+        """Return the names of the fields that are JSON, because their values have several types."""
+        return [field.name for part in self._value.type.walk() for field in part.fields if field.type == MIXED]
+
+    def schema_with_doubles(self, *, latest: bool) -> pa.Schema:
+        """Return ``schema`` or ``latest_schema`` with doubles in place of the decimals that were inferred."""
+        row = self._row if latest else None
+        return _schema(with_doubles(self._key.type), with_doubles(row or self._value.type))
 
     def binary_format(self, part: Part) -> Detected | None:
         """Return the format of keys or values that are primitives or have a window, unless their type is declared."""
@@ -147,6 +194,7 @@ class TopicDecoder:
     ) -> Decoded:
         """Return some columns of ``schema``, or of ``latest_schema``. A tombstone has nulls in those of the value.
 
+        A value that is blank, and not valid in its format, has no row, like a blank line of a file.
         ``on_bad`` gets each record that does not fit, in order, and may raise. Raises ``WiderColumnsError``.
         """
         if self._successor is not None:
@@ -163,7 +211,8 @@ class TopicDecoder:
             error.decoder = wider
             raise error
         for index in sorted(faults):
-            on_bad(BadRecordError(*records.position(index), faults[index]))
+            if not _is_blank(records.values.data[index]):
+                on_bad(BadRecordError(*records.position(index), faults[index]))
         rows = replace(outcome, columns={name: outcome.columns[name] for name in columns})
         return _without(rows, faults) if faults else rows
 
@@ -235,6 +284,10 @@ def _columns(array: pa.Array, value_type: DataType) -> dict[str, pa.Array]:
     if not value_type.fields:
         return dict.fromkeys(names, array)
     return {name: array.field(index) for index, name in enumerate(names)}
+
+
+def _is_blank(data: bytes | None) -> bool:
+    return data is not None and not data.strip()
 
 
 def _nulls(values: Sequence[Any]) -> pa.Array:

@@ -2,14 +2,14 @@
 
 Types move in one direction only, so a statement that is repeated with wider columns comes to an end:
 
-    BIGINT -> DECIMAL with up to 9 places -> DOUBLE -> DECIMAL with more places
+    BIGINT -> DECIMAL with up to 9 places -> DOUBLE -> DECIMAL with more places -> DOUBLE that rounds
     DATE, TIMESTAMP -> VARCHAR        microseconds -> nanoseconds        STRUCT -> more fields -> MAP
+    any of these -> JSON, for a value of another JSON type
 
-A value of another JSON type than its column widens nothing. It is a bad record: otherwise one ``"n/a"`` would turn a
-column of numbers into text, and change the result of ``max``.
+A value of another type is a bad record instead if a schema gives the type, or if it would take away all columns.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
 from typing import Any, Final, NamedTuple
@@ -18,26 +18,31 @@ from msgspec.structs import replace
 
 from ottla.analytics.decoding.arrays import map_entries
 from ottla.analytics.decoding.columns import (
-    ANY_AS_TEXT,
     BIGINT_DIGITS,
     DECLARED,
     INFERRED,
+    INFERRED_NAMES,
+    LONG,
+    MIXED,
+    ROUNDED,
     STRING,
     UNKNOWN,
+    VALUE,
     decimal_of,
     whole_digits,
 )
 from ottla.analytics.decoding.scalars import is_double, scalar_converter
 from ottla.analytics.decoding.times import to_moment
-from ottla.formats.detection.json_types import ANALYTICS_RULES, JsonKind, json_kinds
+from ottla.formats.detection.json_types import JsonKind, kind_of, usual_kind
 from ottla.formats.types.arrow import DECIMAL128_DIGITS
-from ottla.formats.types.expansion import ANY
-from ottla.formats.types.model import DataType, Field, array_of, map_of
+from ottla.formats.types.model import DataType, Field, Kind, array_of, map_of
 
 FIELDS_MAX: Final = 1000
 """Objects with more distinct names are maps."""
 _DEPTH_MAX: Final = 20
 """Deeper containers are JSON."""
+PLACES_MAX: Final = 9
+"""Numbers with more places are mostly results of floating-point arithmetic. As decimals, their products overflow."""
 _SCALE_MAX: Final = 28
 """One number with more places must not take the digits that all others need before the point."""
 _NARROWEST: Final[Mapping[JsonKind, DataType]] = {
@@ -46,8 +51,14 @@ _NARROWEST: Final[Mapping[JsonKind, DataType]] = {
     "string": STRING,
     "array": array_of(UNKNOWN),
     "object": DataType("struct", open=True),
-    "scalars": ANY_AS_TEXT,
-    "any": ANY,
+    "any": MIXED,
+}
+_JSON_KINDS: Final[Mapping[Kind, JsonKind]] = {
+    **dict.fromkeys(("int64", "decimal", "float64"), "number"),
+    **dict.fromkeys(("string", "date", "timestamp"), "string"),
+    **dict.fromkeys(("struct", "map"), "object"),
+    "boolean": "boolean",
+    "array": "array",
 }
 _TEMPORAL: Final = (
     DataType("date", name=INFERRED),
@@ -67,38 +78,76 @@ class _Digits(NamedTuple):
         return self.places <= _SCALE_MAX and self.whole + self.places <= DECIMAL128_DIGITS
 
 
-def widen(column: DataType, values: Sequence[Any], depth: int = 0) -> DataType:
-    """Return ``column``, or the narrowest wider type that holds the values.
+class _Place(NamedTuple):
+    """Where a type is within a key or a value."""
 
-    Values that no such type holds are ignored.
+    schema: DataType
+    """The type that a schema has there, or ``UNKNOWN``."""
+    uniform: Collection[str]
+    name: str = VALUE
+    depth: int = 0
+
+    @property
+    def keeps_usual_kind(self) -> bool:
+        return self.name.lower() in self.uniform
+
+    def of_items(self) -> "_Place":
+        return self._replace(schema=self.schema.items or UNKNOWN, depth=self.depth + 1)
+
+    def of_field(self, name: str) -> "_Place":
+        field = self.schema.field(name)
+        return self._replace(schema=UNKNOWN if field is None else field.type, name=name, depth=self.depth + 1)
+
+
+def widen(
+    column: DataType, values: Sequence[Any], schema: DataType = UNKNOWN, uniform: Collection[str] = ()
+) -> DataType:
+    """Return ``column``, or the narrowest wider type that holds the values. Values that none holds are ignored.
+
+    ``schema`` is the type that was widened to ``column``. The fields that ``uniform`` names, in lower case, keep
+    their most frequent type, and are never rounded.
     """
+    return _widen(column, values, _Place(schema, uniform))
+
+
+def _widen(column: DataType, values: Sequence[Any], place: _Place) -> DataType:
     values = [value for value in values if value is not None]
     if not values or column.name == DECLARED:
         return column
     if column.kind == "null":
-        column = _narrowest(values, depth)
+        column = _narrowest(values, place)
+    if _becomes_mixed(column, values, place):
+        return MIXED
     match column.kind:
         case "int64" | "decimal" | "float64":
-            return _widen_number(column, [value for value in values if type(value) in (int, Decimal)])
+            return _widen_number(column, [value for value in values if type(value) in (int, Decimal, float)], place)
         case "date" | "time" | "timestamp":
             return _widen_temporal(column, [value for value in values if type(value) is str])
         case "array":
-            return _widen_array(column, [value for value in values if type(value) is list], depth + 1)
+            items = [item for value in values if type(value) is list for item in value]
+            return array_of(_widen(column.item, items, place.of_items()))
         case "map":
-            return _widen_map(column, values, depth + 1)
+            return _widen_map(column, values, place)
         case "struct":
-            return _widen_struct(column, [value for value in values if type(value) is dict], depth + 1)
+            return _widen_struct(column, [value for value in values if type(value) is dict], place)
     return column
 
 
-def _narrowest(values: Sequence[Any], depth: int) -> DataType:
-    column = _NARROWEST[ANALYTICS_RULES.kind_of(values)]
-    if column.is_container and depth >= _DEPTH_MAX:
-        return ANY
+def _narrowest(values: Sequence[Any], place: _Place) -> DataType:
+    column = _NARROWEST[usual_kind(values)]
+    if column.is_container and place.depth >= _DEPTH_MAX:
+        return MIXED
     if column == STRING:
         texts = [value for value in values if type(value) is str]
         return next((temporal for temporal in _TEMPORAL if _holds(temporal, texts)), STRING)
     return column
+
+
+def _becomes_mixed(column: DataType, values: Sequence[Any], place: _Place) -> bool:
+    is_row = place.depth == 0 and column.kind == "struct"
+    if is_row or place.schema.kind != "null" or place.keeps_usual_kind:
+        return False
+    return kind_of(values) != _JSON_KINDS.get(column.kind)
 
 
 def _holds(column: DataType, values: Sequence[Any]) -> bool:
@@ -111,24 +160,40 @@ def _holds(column: DataType, values: Sequence[Any]) -> bool:
     return True
 
 
-def _widen_number(column: DataType, numbers: Sequence[int | Decimal]) -> DataType:
-    is_inferred = column.name == INFERRED
-    if column.kind == "float64" and not is_inferred:
+def _widen_number(column: DataType, numbers: Sequence[Any], place: _Place) -> DataType:
+    if column.name in INFERRED_NAMES and place.keeps_usual_kind:
+        # No number is rounded: those that would need it are bad records.
+        numbers = [
+            number for number in numbers if type(number) is float or _digits(number).fit_decimal or is_double(number)
+        ]
+        wider = _widen_inferred_number(column, numbers)
+        finite = [number for number in numbers if type(number) is not float]
+        return replace(_wider_decimal(column, finite), name=LONG) if wider.name == ROUNDED else wider
+    if column.name in INFERRED_NAMES:
+        return _widen_inferred_number(column, numbers)
+    if column.kind == "float64":
         return column
-    if column.kind == "int64" and not is_inferred:
-        # An integer of a schema may be unsigned or unbounded, but has no fraction.
-        numbers = [number for number in numbers if type(number) is int]
-    numbers = [number for number in numbers if _digits(number).fit_decimal or (is_inferred and is_double(number))]
+    # An integer of a schema may be unsigned or unbounded, but has no fraction.
+    classes = (int,) if column.kind == "int64" else (int, Decimal)
+    numbers = [number for number in numbers if type(number) in classes and _digits(number).fit_decimal]
+    return column if _holds(column, numbers) else _wider_decimal(column, numbers)
+
+
+def _widen_inferred_number(column: DataType, numbers: Sequence[Any]) -> DataType:
+    finite = [number for number in numbers if type(number) is not float]
+    has_nan = len(finite) < len(numbers)
     # A field with 17.00 is a decimal, although an integer holds that value.
     needs_point = column.kind == "int64" and Decimal in map(type, numbers)
-    if not needs_point and _holds(column, numbers):
+    if not needs_point and (column.kind == "float64" or not has_nan) and _holds(column, finite):
         return column
-    decimal = _wider_decimal(column, numbers)
-    if not is_inferred:
-        return decimal
-    if column.kind != "float64" and ANALYTICS_RULES.is_decimal(decimal.scale or 0) and _holds(decimal, numbers):
-        return replace(decimal, name=INFERRED)
-    return DataType("float64", name=INFERRED) if all(map(is_double, numbers)) else decimal
+    decimal = _wider_decimal(column, finite)
+    fits_decimal = not has_nan and _holds(decimal, finite)
+    if column.name == INFERRED and column.kind != "float64":
+        if fits_decimal and (decimal.scale or 0) <= PLACES_MAX:
+            return replace(decimal, name=INFERRED)
+        if all(map(is_double, finite)):
+            return DataType("float64", name=INFERRED)
+    return replace(decimal, name=LONG) if fits_decimal else DataType("float64", name=ROUNDED)
 
 
 def _wider_decimal(column: DataType, numbers: Sequence[int | Decimal]) -> DataType:
@@ -157,27 +222,24 @@ def _widen_temporal(column: DataType, texts: Sequence[str]) -> DataType:
     return STRING if column.name == INFERRED and not _holds(column, texts) else column
 
 
-def _widen_array(column: DataType, lists: Sequence[list[Any]], depth: int) -> DataType:
-    if column.item == UNKNOWN and 2 * sum(len(json_kinds(items)) > 1 for items in lists) > len(lists):
-        return array_of(ANY)  # Tuples, such as ["EUR", 5].
-    return array_of(widen(column.item, [item for items in lists for item in items], depth))
-
-
-def _widen_map(column: DataType, maps: Sequence[Any], depth: int) -> DataType:
+def _widen_map(column: DataType, maps: Sequence[Any], place: _Place) -> DataType:
     entries = [entry for value in maps for entry in map_entries(value) or ()]
-    keys = widen(column.key, [key for key, _ in entries], depth)
-    return map_of(keys, widen(column.item, [item for _, item in entries], depth))
+    of_keys = place.of_items()._replace(schema=column.key)
+    keys = _widen(column.key, [key for key, _ in entries], of_keys)
+    return map_of(keys, _widen(column.item, [item for _, item in entries], place.of_items()))
 
 
-def _widen_struct(column: DataType, rows: Sequence[dict[str, Any]], depth: int) -> DataType:
+def _widen_struct(column: DataType, rows: Sequence[dict[str, Any]], place: _Place) -> DataType:
     types = {field.name: field.type for field in column.fields}
     contents: dict[str, list[Any]] = {name: [] for name in types}
     for row in rows:
         for name, value in row.items():
             if column.open or name in types:
                 contents.setdefault(name, []).append(value)
-    fields = tuple(Field(name, widen(types.get(name, UNKNOWN), values, depth)) for name, values in contents.items())
+    fields = tuple(
+        Field(name, _widen(types.get(name, UNKNOWN), values, place.of_field(name))) for name, values in contents.items()
+    )
     if len(fields) <= max(FIELDS_MAX, len(types)):
         return replace(column, fields=fields)
     items = {field.type for field in fields} - {UNKNOWN}
-    return map_of(STRING, items.pop() if len(items) == 1 else ANY)
+    return map_of(STRING, items.pop() if len(items) == 1 else MIXED)

@@ -59,6 +59,8 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
     declared: DataType | None = None
     """The user's type of the whole key or value."""
     declared_columns: Mapping[str, DataType] = {}
+    uniform: frozenset[str] = frozenset()
+    """The fields, in lower case, in which a value of another than the most frequent type is a bad record."""
     detected: Detected | None = None
     """None while only nulls have been seen."""
     encoding: Encoding | None = None
@@ -151,7 +153,7 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         if unknown := [group for group in groups if group.writer not in self.versions.writers]:
             return Widening(self._with_used(groups, records), unknown[0].indexes[0], "no sampled record has its schema")
         values = self.versions.read(groups, len(records.data), faults.setdefault)
-        if self.found == UNKNOWN and (found := widen(UNKNOWN, values)) != UNKNOWN:
+        if self.found == UNKNOWN and (found := self._widen(values)) != UNKNOWN:
             first = next(index for index, value in enumerate(values) if value is not None)
             return Widening(replace(self, found=found), first, f"no sampled record has a {records.part}")
         misfits: dict[int, str] = {}
@@ -187,12 +189,15 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         versions = Versions(writers)
         return replace(self, versions=versions, found=rebase(self.found, self.versions.type, versions.type))
 
+    def _widen(self, values: Sequence[Any]) -> DataType:
+        return widen(self.found, values, self.versions.type, self.uniform)
+
     def _widening(self, values: Sequence[Any], misfits: dict[int, str]) -> Widening | None:
         """Return a wider decoder if it holds values that do not fit now. A record that stays bad changes no column."""
         indexes = sorted(misfits)
         while indexes:
             candidates = take(values, indexes)
-            wider = replace(self, found=widen(self.found, candidates))
+            wider = replace(self, found=self._widen(candidates))
             if wider.type == self.type:
                 break
             bad: dict[int, str] = {}

@@ -9,13 +9,13 @@ from typing import Any, Final
 
 import msgspec
 
-from ottla.analytics.decoding.columns import DECLARED, INFERRED
+from ottla.analytics.decoding.columns import DECLARED, INFERRED, ROUNDED
 from ottla.analytics.decoding.times import INFINITIES, to_days, to_infinity, to_units
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
 from ottla.formats.values.decimals import from_unscaled, to_decimal, to_unscaled
-from ottla.formats.values.json_numbers import encode_decimals
+from ottla.formats.values.json_numbers import encode_decimals, with_bare_nan
 
 _DOUBLE_DIGITS: Final = 17
 
@@ -61,6 +61,8 @@ def _integer(column: DataType, value: Any) -> int:
 
 def _float(column: DataType, value: Any) -> float:
     number = _number(column, value)
+    if column.name == ROUNDED:
+        return float(Decimal(number))
     if type(number) is not float:
         if column.name != DECLARED and not is_double(number):
             raise ValueError("it would be rounded")
@@ -111,6 +113,17 @@ def _temporal(column: DataType, value: Any) -> int:
     return to_days(value) if column.kind == "date" else to_units(column, value)
 
 
+def _json(column: DataType, value: Any) -> str:
+    if column.name != INFERRED:
+        return json_text(value)
+    try:
+        text = encode_decimals(value)
+        # NaN has become null. It was not a string either, so it stays as it was written.
+        return (encode_decimals(with_bare_nan(value)) if b"null" in text else text).decode()
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+
+
 def _unknown(_column: DataType, _value: Any) -> None:
     raise ValueError("the field was null in all sampled records")
 
@@ -126,6 +139,6 @@ _CONVERTERS: Final[Mapping[Kind, Any]] = {
     "date": _temporal,
     "time": to_units,
     "timestamp": _temporal,
-    "any": lambda _, value: json_text(value),
+    "any": _json,
     "null": _unknown,
 }

@@ -18,6 +18,7 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from ottla.analytics.decoding.columns import BIGINT_DIGITS, decimal_of, to_arrow
+from ottla.analytics.decoding.inference import PLACES_MAX
 from ottla.analytics.errors import AnalyticsError
 from ottla.formats.csv.cells import NULLS
 from ottla.formats.csv.dates import DateReader, is_date
@@ -41,8 +42,6 @@ _BOOLEANS: Final = {"true": True, "false": False}
 _CODE: Final = re.compile(r"0\d|\+\d{7}")
 """Postal codes and phone numbers would lose their first character as numbers."""
 _NANOSECONDS: Final = re.compile(r"[.,]\d{6}0*[1-9]")
-_SCALE_MAX: Final = 9
-"""Longer fractions are usually printed doubles. As decimals, their products would overflow."""
 
 Parse = Callable[[str], Any]
 
@@ -196,7 +195,7 @@ def _number_array(numbers: Sequence[Decimal]) -> pa.Array | None:
         return pa.array(map(int, numbers), pa.int64())
     whole_digits = max(0, *(number.adjusted() + 1 for number in numbers))
     fits_decimal = whole_digits + scale <= DECIMAL128_DIGITS
-    prefers_double = scale > _SCALE_MAX or not fits_decimal
+    prefers_double = scale > PLACES_MAX or not fits_decimal
     if prefers_double and not any(is_rounded_as_double(str(number)) for number in numbers):
         return pa.array(map(float, numbers), pa.float64())
     # With all 38 digits, CASE and UNION would round the other operand to this scale.

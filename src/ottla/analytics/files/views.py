@@ -15,6 +15,7 @@ from ottla.analytics.catalog import Catalog, qualified
 from ottla.analytics.engines.interface import Handle
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.files.csv import CsvSettings, read_csv
+from ottla.analytics.rewriting.fractions import batch_as, with_doubles_for
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.predicates import Condition
 
@@ -72,11 +73,13 @@ class _CsvSource:
             if version != self._version:
                 self._table = read_csv(self._path, self._settings, execution.check_cancelled)
                 self._version = version
-        return self._table.schema
+        exact = self._table.schema
+        with_doubles = pa.schema(field.with_type(with_doubles_for(field.type, None)) for field in exact)
+        return self._catalog.statement.presented(exact, with_doubles)
 
     def estimated_rows(self) -> int:
         return len(self._table)
 
     def scan(self, schema: pa.Schema, conditions: Sequence[Condition]) -> Iterator[pa.RecordBatch]:
         batches: list[pa.RecordBatch] = self._table.select(schema.names).to_batches()
-        return iter(batches)
+        return (batch_as(batch, schema) for batch in batches)

@@ -50,6 +50,7 @@ class Scan:
         schema: pa.Schema,
         conditions: Sequence[Condition],
         changes: bool,
+        words: frozenset[str],
     ) -> None:
         self._execution = execution
         self._table = table
@@ -58,6 +59,7 @@ class Scan:
         self._schema = schema
         self._changes = changes
         self._history_ms = None if settings.partial_history else settings.as_of_ms
+        self._words = words
         if settings.as_of_ms is not None:
             conditions = [*conditions, Between(column=TIMESTAMP.name, stop=settings.as_of_ms + 1)]
         self._condition = And(terms=conditions) if conditions else None
@@ -82,6 +84,9 @@ class Scan:
             self._check_history(self._execution.request(overwritten))
         if compacted and self._changes:
             self._check_tombstones(readers, compacted, time.monotonic() - began)
+        has_checked_keys = KEY in self._schema.names or self._decoder.schema.field(KEY).type == pa.string()
+        if self._condition is None and self._table.widest is None and has_checked_keys:
+            self._table.record_all_seen()
 
     def _read(self, plan: Plan, reader: Reader) -> Iterator[pa.RecordBatch]:
         self._table.readers.append(reader)
@@ -89,7 +94,7 @@ class Scan:
         try:
             for chunk in chunks:
                 self._check_history(plan.gapless & reader.compacted)
-                rows = self._rows(chunk)
+                rows = self._widened_rows(chunk)
                 if rows is not None:
                     yield rows
         except WiderColumnsError as error:
@@ -119,6 +124,16 @@ class Scan:
                 if not self._table.still_has(self._execution, partition, coverage.offsets, coverage.checksum):
                     reason = "it was compacted, and tombstones may have expired unread (delete.retention.ms)"
                     raise CompactedError(topic, reason)
+
+    def _widened_rows(self, chunk: Sequence[RecordBatch]) -> pa.RecordBatch | None:
+        """Continue with wider columns if the statement does not use those that change."""
+        try:
+            return self._rows(chunk)
+        except WiderColumnsError as error:
+            if self._changes or not error.decoder.can_replace(self._decoder, self._schema.names, self._words):
+                raise
+            self._decoder = self._table.widest = error.decoder
+        return self._rows(chunk)
 
     def _rows(self, chunk: Sequence[RecordBatch]) -> pa.RecordBatch | None:
         # In a ``latest`` view, the tombstone of an erasure deletes the row, like any other.

@@ -1,25 +1,36 @@
 """A topic as one statement sees it: its offsets, its columns, and the scans that have read it."""
 
 from collections import defaultdict
+from typing import Final
 
 from ottla.analytics.decoding import TopicDecoder
 from ottla.analytics.errors import CompactedError
-from ottla.analytics.scans.cluster import Snapshot
+from ottla.analytics.scans.cluster import Ranges, Snapshot
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.extent import Extent
 from ottla.analytics.scans.reader import Reader
 from ottla.analytics.settings import TableSettings
 
+LOOK_AHEAD_RECORDS: Final = 1_000_000
+"""A statement reads up to this many records once more, if they may have columns that it needs."""
+_SMALL_RECORDS: Final = 20_480
+_SMALL_BYTES: Final = 32 * 1024 * 1024
+"""The columns of a small topic of JSON come from all its records. DuckDB samples as many lines of a file."""
+
 
 class Table:
     """The state that all scans of a topic in one statement share."""
 
-    def __init__(self, snapshot: Snapshot, decoder: TopicDecoder, *, is_sampled: bool) -> None:
+    def __init__(self, snapshot: Snapshot, decoder: TopicDecoder, *, uniform: frozenset[str]) -> None:
         self.snapshot = snapshot
         self.extent = Extent(snapshot)
         self.decoder = decoder
-        self.is_sampled = is_sampled
-        """Whether the decoder has seen only some of the records."""
+        self.widest: TopicDecoder | None = None
+        """A decoder that a scan has widened in columns that the statement does not use, for the next statement."""
+        self.uniform = uniform
+        """The names that the decoder was inferred with."""
+        self.seen: dict[int, int] = {}
+        """For each partition, the offset before which the decoder has seen all records."""
         self.widenings = 0
         """How often a record has needed wider columns, and restarted the statement."""
         self.readers: list[Reader] = []
@@ -29,6 +40,32 @@ class Table:
         """Begin another run of the statement."""
         self.readers.clear()
         self.extent.restart()
+
+    @property
+    def is_sampled(self) -> bool:
+        """Whether the decoder has seen only some of the records."""
+        return self.unseen_records() > 0
+
+    def unseen_records(self) -> int:
+        return sum(map(len, self._unseen().values()))
+
+    def look_at_all(self, execution: Execution) -> bool:
+        """Widen the columns for all records. Return True if that has changed the decoder."""
+        before = self.decoder
+        for chunk in Reader(execution, self.snapshot, self._unseen()).chunks():
+            self.decoder = self.decoder.widened(chunk)
+        self.widest = None
+        self.record_all_seen()
+        return self.decoder is not before
+
+    def record_all_seen(self) -> None:
+        self.seen = {partition: offsets.stop for partition, offsets in self.snapshot.ranges.items()}
+
+    def _unseen(self) -> Ranges:
+        return {
+            partition: range(max(offsets.start, self.seen.get(partition, 0)), offsets.stop)
+            for partition, offsets in self.snapshot.ranges.items()
+        }
 
     def verify_scans_agree(self, execution: Execution) -> None:
         """Raise ``CompactedError`` if compaction has removed records between two scans.
@@ -58,16 +95,26 @@ class Table:
         return reader.coverage[partition].checksum == checksum
 
 
-def open_table(execution: Execution, topic: str, settings: TableSettings, previous: Table | None) -> Table:
-    """Fix the offsets of a topic and find its columns, which include those of the ``previous`` statement."""
+def open_table(
+    execution: Execution, topic: str, settings: TableSettings, previous: Table | None, uniform: frozenset[str]
+) -> Table:
+    """Fix the offsets of a topic and find its columns, which include those of the ``previous`` statement.
+
+    ``uniform`` is that of ``TopicDecoder.infer``.
+    """
     snapshot = execution.request(execution.cluster.snapshot(topic))
     sample = Reader(execution, snapshot, snapshot.ranges).sample()
-    if previous is not None and previous.snapshot.topic_id == snapshot.topic_id:
-        decoder = previous.decoder.refreshed(sample)
+    if previous is not None and previous.snapshot.topic_id == snapshot.topic_id and previous.uniform == uniform:
+        table = Table(snapshot, (previous.widest or previous.decoder).refreshed(sample), uniform=uniform)
+        table.seen = previous.seen
     else:
-        decoder = TopicDecoder.infer(topic, sample, settings.registry, settings.types.get(topic, {}))
-    if settings.infer_from_all:
-        for chunk in Reader(execution, snapshot, snapshot.ranges).chunks():
-            decoder = decoder.widened(chunk)
-    is_partial = sum(map(len, sample)) < sum(map(len, snapshot.ranges.values()))
-    return Table(snapshot, decoder, is_sampled=is_partial and not settings.infer_from_all)
+        decoder = TopicDecoder.infer(topic, sample, settings.registry, settings.types.get(topic, {}), uniform)
+        table = Table(snapshot, decoder, uniform=uniform)
+    sampled = sum(map(len, sample))
+    if sampled >= sum(map(len, snapshot.ranges.values())):
+        table.record_all_seen()
+    record_bytes = sum(len(batch.values.data) for batch in sample) / max(sampled, 1)
+    is_small = table.unseen_records() <= min(_SMALL_RECORDS, _SMALL_BYTES / max(record_bytes, 1))
+    if settings.infer_from_all or (is_small and table.decoder.is_schemaless):
+        table.look_at_all(execution)
+    return table

@@ -40,7 +40,7 @@ from ottla.formats.types.registered import (
 )
 from ottla.formats.types.temporal import epoch_milliseconds
 from ottla.formats.values.decimals import abbreviated
-from ottla.formats.values.json_numbers import encode_decimals
+from ottla.formats.values.json_numbers import encode_decimals, with_bare_nan
 
 Format = Literal["json", "avro", "protobuf", "json-schema"]
 KeyFormat = Literal["text", "int32", "int64"]
@@ -153,7 +153,7 @@ def _declare(data_type: DataType, form: Format) -> Declared:
     if any(part.local for part in data_type.walk()):
         raise ValueError("JSON Schema has no timestamp without a time zone; add one, or use avro")
     declared = declare_json(_with_iso_dates(data_type), decimals_as_numbers=True)
-    require_finite = nullable(_to_json(data_type))
+    require_finite = nullable(_to_json(data_type, _finite))
 
     def encode(value: Any) -> bytes:
         # NaN would become a string, which the schema's "number" does not allow.
@@ -254,19 +254,20 @@ def _to_text(data_type: DataType) -> Encode:
         return str.encode
     if data_type.kind in ("date", "time", "timestamp"):
         return lambda value: encode_decimals(value).strip(b'"')
-    convert = nullable(_to_json(data_type))
+    convert = nullable(_to_json(data_type, with_bare_nan))
     return lambda value: encode_decimals(convert(value))
 
 
-def _to_json(data_type: DataType) -> Convert | None:
+def _to_json(data_type: DataType, convert_float: Convert) -> Convert | None:
     if data_type.kind in ("float32", "float64"):
-        return _finite
+        return convert_float
+    compile_part = partial(_to_json, convert_float=convert_float)
     if data_type.kind == "map" and not is_object(data_type):
-        return to_entries(data_type, _to_json)
-    return within(data_type, _to_json)
+        return to_entries(data_type, compile_part)
+    return within(data_type, compile_part)
 
 
 def _finite(number: float) -> float:
     if not isfinite(number):
-        raise ValueError(f"JSON has no {number}; use avro or protobuf")
+        raise ValueError(f"JSON Schema has no {number}; use json, avro or protobuf")
     return number

@@ -15,6 +15,7 @@ import pyarrow as pa
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.analytics.field_names import FieldNames
 from ottla.analytics.writing.destination import Destination, Notation
 from ottla.analytics.writing.encoders import (
     FORMAT_OF_SCHEMA,
@@ -82,15 +83,20 @@ class RecordEncoder:
     """Encodes the batches of one table in order. Raises ``ValueError`` and ``RegistryClientError``."""
 
     def __init__(
-        self, columns: Sequence[SourceColumn], target: Target, registry: RegistryClient | None, destination: Destination
+        self,
+        columns: Sequence[SourceColumn],
+        target: Target,
+        registry: RegistryClient | None,
+        destination: Destination,
+        field_names: FieldNames,
     ) -> None:
         self._columns = {column.name: column for column in columns}
         _check_names(columns)
         _check_metadata(self._columns, target)
-        self._key = _key_part(self._columns, target.key)
-        self._value = _value_part(columns)
+        self._key = _key_part(self._columns, target.key, field_names)
+        self._value = _value_part(columns, field_names)
         self._target = target
-        self._non_key_fields = [name for name in self._value.names if name not in self._key.names]
+        self._non_key_fields = self._value.fields_without(self._key.names)
         if target.tombstones and not (self._key.names and self._non_key_fields):
             raise ValueError("tombstones need a key, and another column that is NULL in the rows to delete")
         if target.key_format is not None and not self._key.names:
@@ -162,6 +168,8 @@ class _Part(Struct, frozen=True, kw_only=True):
 
     type: DataType
     column: str | None = None
+    columns: Sequence[str] = ()
+    """The column of each field."""
 
     @classmethod
     def of_column(cls, column: SourceColumn, name: str) -> "_Part":
@@ -169,27 +177,34 @@ class _Part(Struct, frozen=True, kw_only=True):
         return cls(type=replace(column.type, optional=False, name=struct_name), column=column.name)
 
     @classmethod
-    def of_fields(cls, columns: Sequence[SourceColumn], name: str) -> "_Part":
-        return cls(type=struct_of([(column.name, column.type) for column in columns], name=name))
+    def of_fields(cls, columns: Sequence[SourceColumn], name: str, field_names: FieldNames) -> "_Part":
+        names = [column.name for column in columns]
+        fields = zip(field_names.of_columns(names), (column.type for column in columns), strict=True)
+        return cls(type=struct_of(fields, name=name), columns=names)
 
     @property
     def names(self) -> list[str]:
-        return [field.name for field in self.type.fields] if self.column is None else [self.column]
+        return list(self.columns) if self.column is None else [self.column]
+
+    def fields_without(self, columns: Sequence[str]) -> list[str]:
+        """Return the names of the fields, or of the only column, except for those of some columns."""
+        fields = [field.name for field in self.type.fields] if self.column is None else [self.column]
+        return [field for field, column in zip(fields, self.names, strict=True) if column not in columns]
 
     def values(self, cells: Mapping[str, list[Any]]) -> list[Any]:
         if self.column is not None:
             return cells[self.column]
-        names = self.names
-        return [dict(zip(names, row, strict=True)) for row in zip(*(cells[name] for name in names), strict=True)]
+        names = [field.name for field in self.type.fields]
+        rows = zip(*(cells[column] for column in self.columns), strict=True)
+        return [dict(zip(names, row, strict=True)) for row in rows]
 
 
 def _check_names(columns: Sequence[SourceColumn]) -> None:
-    # SQL could not tell `ID` from `id` when it reads the topic.
-    for name, count in Counter(column.name.lower() for column in columns).items():
+    for name, count in Counter(column.name for column in columns).items():
         if count > 1:
             raise ValueError(f"there are {count} columns named {name!r}; rename them")
     for column in columns:
-        if any(len({field.name.lower() for field in part.fields}) < len(part.fields) for part in column.type.walk()):
+        if any(len({field.name for field in part.fields}) < len(part.fields) for part in column.type.walk()):
             raise ValueError(f"column {column.name!r}: the fields of a struct need different names")
 
 
@@ -201,7 +216,7 @@ def _check_metadata(columns: Mapping[str, SourceColumn], target: Target) -> None
         raise ValueError("the column _timestamp must be a timestamp with a time zone")
 
 
-def _key_part(columns: Mapping[str, SourceColumn], key: str | Sequence[str] | None) -> _Part:
+def _key_part(columns: Mapping[str, SourceColumn], key: str | Sequence[str] | None, field_names: FieldNames) -> _Part:
     if key is None:
         key = ["_key"] if "_key" in columns else []
     names = [key] if isinstance(key, str) else list(dict.fromkeys(key))
@@ -212,16 +227,16 @@ def _key_part(columns: Mapping[str, SourceColumn], key: str | Sequence[str] | No
         return _Part(type=DataType("bytes"))
     if len(names) == 1:
         return _Part.of_column(columns[names[0]], "Key")
-    return _Part.of_fields([columns[name] for name in names], "Key")
+    return _Part.of_fields([columns[name] for name in names], "Key", field_names)
 
 
-def _value_part(columns: Sequence[SourceColumn]) -> _Part:
+def _value_part(columns: Sequence[SourceColumn], field_names: FieldNames) -> _Part:
     fields = [column for column in columns if column.name not in _METADATA]
     if not fields:
         raise ValueError("there is no column for the value; for tombstones, add NULL AS _value")
     if [field.name for field in fields] == ["_value"]:
         return _Part.of_column(fields[0], "Value")
-    return _Part.of_fields(fields, "Value")
+    return _Part.of_fields(fields, "Value", field_names)
 
 
 def _encoders(

@@ -7,14 +7,17 @@ from itertools import chain
 from typing import Any
 
 import pyarrow as pa
+from msgspec import DecodeError
 from msgspec.structs import replace
 
+from ottla.analytics.field_names import FieldNames
 from ottla.analytics.writing import times
+from ottla.formats.detection.detector import parse_json
 from ottla.formats.types.arrow import arrow_type, from_arrow
 from ottla.formats.types.conversion import Convert, from_entries, nullable, within
 from ottla.formats.types.expansion import ANY
 from ottla.formats.types.model import DataType, Field
-from ottla.formats.values.json_numbers import decode_json
+from ottla.formats.values.json_numbers import decode_json, with_bare_nan
 
 
 def batches_of(data: Any) -> pa.RecordBatchReader:
@@ -83,11 +86,12 @@ def _from_pandas(frame: Any) -> pa.Table:
 class SourceColumn:
     """A column of the table that is written. Raises ``ValueError`` with the column's name."""
 
-    def __init__(self, field: pa.Field, sql_type: Any = None) -> None:
+    def __init__(self, field: pa.Field, sql_type: Any, field_names: FieldNames) -> None:
         """``sql_type`` is that of a query's column. Only it tells JSON from other text."""
         self.name: str = field.name
+        self._field_names = field_names
         try:
-            self._arrow = arrow_type(from_arrow(field.type))
+            self._arrow = arrow_type(from_arrow(field_names.of_type(field.type)))
         except ValueError as error:
             raise ValueError(f"column {self.name!r}: {error}; cast it to text or a number") from None
         self.type = from_arrow(self._arrow, optional=True)
@@ -98,7 +102,7 @@ class SourceColumn:
     def values(self, batch: pa.RecordBatch, *, is_json: bool) -> list[Any]:
         """Return the values of a batch. Only JSON without a schema takes nanoseconds that the first batch lacked."""
         with _in_column(self.name):
-            array = batch.column(self.name)
+            array = self._field_names.within(batch.column(self.name))
             arrow = self._arrow
             if times.has_nanoseconds(array):
                 if self.name == "_timestamp":
@@ -129,9 +133,16 @@ def _with_json(data_type: DataType, sql_type: Any) -> DataType:
     return replace(data_type, items=_with_json(data_type.item, parts[1 if data_type.kind == "map" else 0]))
 
 
+def _json_value(text: str) -> Any:
+    try:
+        return decode_json(text.encode())
+    except DecodeError:
+        return with_bare_nan(parse_json(text.encode()))
+
+
 def _conversion(data_type: DataType) -> Convert | None:
     if data_type.kind == "any":
-        return lambda text: decode_json(text.encode())
+        return _json_value
     if data_type.kind != "map":
         return within(data_type, _conversion)
     to_map = from_entries(data_type, _conversion)

@@ -12,6 +12,7 @@ from uuid import uuid4
 import pyarrow as pa
 
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.field_names import FieldNames
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.writing.destination import Destination, sample_destination
 from ottla.analytics.writing.records import Record, RecordEncoder, Target
@@ -36,6 +37,7 @@ def write_table(
     registry: RegistryClient | None,
     producer_arguments: Mapping[str, Any],
     source_formats: Mapping[Part, Detected],
+    field_names: FieldNames,
     warn: Callable[[str], None],
 ) -> int:
     """Write all rows and return their number. ``sql_types`` are those of a query's columns, by name.
@@ -44,9 +46,9 @@ def write_table(
     """
     with _refusing(target.topic):
         batches = with_textual_times(batches_of(data))
-        columns = [SourceColumn(field, sql_types.get(field.name)) for field in batches.schema]
+        columns = [SourceColumn(field, sql_types.get(field.name), field_names) for field in batches.schema]
         destination = sample_destination(execution, target.topic, source_formats)
-        encoder = RecordEncoder(columns, target, registry, destination)
+        encoder = RecordEncoder(columns, target, registry, destination, field_names)
         if encoder.partitions_by_key and destination.partitions_without_windows:
             raise ValueError(
                 "its keys have windows, and are partitioned without them, unlike those of this write; select "

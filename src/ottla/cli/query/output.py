@@ -17,6 +17,7 @@ import pyarrow as pa
 from ottla.analytics import Result, headers
 from ottla.analytics.cells import cells_of, text_of
 from ottla.analytics.database import Column
+from ottla.analytics.field_names import FieldNames
 from ottla.analytics.frames import unique_names
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import put
@@ -31,14 +32,15 @@ _NEEDS_QUOTES: Final = re.compile(r'[",\r\n]|\A\Z')
 Page = list[tuple[Any, ...]]
 
 
-def rows_of(result: Result) -> tuple[list[str], Iterator[Page]]:
+def rows_of(result: Result, output: str = "table", *, complete: bool = False) -> tuple[list[str], Iterator[Page]]:
     """Start a result. Return the names of its columns, and its rows as cells. No page is empty."""
-    batches = result.batches()
+    batches = result.batches(complete=complete)
     # Only now are the columns final: the first records can add some.
+    field_names = result.field_names if output in _OBJECT_FORMATS else FieldNames()
     types = [column.type for column in result.columns]
     parts = (batch.slice(start, PAGE_ROWS) for batch in batches for start in range(0, len(batch), PAGE_ROWS))
-    pages = (list(zip(*map(cells_of, part.columns, types), strict=True)) for part in parts)
-    return [column.name for column in result.columns], pages
+    pages = (list(zip(*map(cells_of, map(field_names.within, part.columns), types), strict=True)) for part in parts)
+    return field_names.of_columns([column.name for column in result.columns]), pages
 
 
 def with_readable_headers(columns: Sequence[Column], pages: Iterable[Page]) -> Iterator[Page]:
@@ -79,7 +81,7 @@ def write_parquet(result: Result, file: BinaryIO) -> None:
     """Raises ``Failure`` for a type that Parquet does not have."""
     from pyarrow.parquet import ParquetWriter
 
-    batches = result.batches()
+    batches = result.batches(complete=True)
     names = unique_names(batches.schema.names)
     schema = pa.schema(
         (name, pa.json_() if str(column.type) == "JSON" else arrow)

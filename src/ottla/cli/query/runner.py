@@ -113,7 +113,7 @@ def _fix_of(error: Exception) -> str | None:
 def _print(result: Result, output: str, watch: Watch) -> None:
     if not result.columns:
         return
-    names, pages = rows_of(result)
+    names, pages = rows_of(result, output)
     if sys.stdout.isatty() or stdout_is_pipe():
         # The rows may reach the terminal that shows the bar.
         watch.hide_progress()
@@ -130,4 +130,4 @@ def _write_file(result: Result, path: Path, output: str) -> None:
         if output == "parquet":
             write_parquet(result, file)
         else:
-            file.writelines(encoded(*rows_of(result), output))
+            file.writelines(encoded(*rows_of(result, output, complete=True), output))

@@ -9,6 +9,7 @@ Bytes do not say what they are, so several formats may fit. The evidence, from s
 A key may be followed by a window, and is then judged without it. See docs/design/services.md#format-detection.
 """
 
+import json
 import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -31,8 +32,7 @@ MatchesSchema = Callable[[bytes, Headers], bool]
 """Returns True if a key or a value is exactly one value of the registered schema that it names."""
 
 JSON_ERRORS: Final = (msgspec.DecodeError, ValueError, ArithmeticError, RecursionError)
-parse_json: Final = msgspec.json.Decoder(float_hook=Decimal).decode
-"""Unlike ``decode_decimals`` it calls no Python code, and does not limit the size of a number."""
+_parse_standard_json: Final = msgspec.json.Decoder(float_hook=Decimal).decode
 LONG_BYTES: Final = 8
 _INTEGER_BYTES: Final = 4
 _PROBES: Final = 20
@@ -61,6 +61,22 @@ class Detected(NamedTuple):
 
     name: Name
     window: WindowKind | None = None
+
+
+def parse_json(data: bytes) -> Any:
+    """Return JSON with its fractions as decimals of any size. Raises one of ``JSON_ERRORS``.
+
+    ``NaN`` and ``Infinity``, which Python's ``json.dumps`` writes, are floats.
+    """
+    try:
+        return _parse_standard_json(data)
+    except msgspec.DecodeError:
+        text = bytes(data)
+        if b"NaN" not in text and b"Infinity" not in text:
+            raise
+    # The standard library accepts more than these words, such as half of a surrogate pair.
+    _parse_standard_json(text.replace(b"NaN", b"0").replace(b"Infinity", b"0"))
+    return json.loads(text, parse_float=Decimal)
 
 
 def no_registry(_data: bytes, _headers: Headers) -> bool:
@@ -149,6 +165,9 @@ def may_be_number(part: Part, data: bytes, headers: Headers) -> bool:
 
 
 def _text_names(part: Part, column: Sequence[bytes]) -> list[Name]:
+    if part == "value":
+        # The blank lines of a file say nothing about its format.
+        column = [data for data in column if data.strip()] or column
     texts = list(filter(is_text, column))
     documents = []
     for data in texts:

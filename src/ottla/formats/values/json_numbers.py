@@ -98,6 +98,15 @@ def write_exact_float(value: Any) -> msgspec.Raw:
     raise TypeError(f"Encoding objects of type {type(value).__name__} is unsupported")
 
 
+def with_bare_nan(value: Any) -> Any:
+    """Return a value for an encoder that then writes ``NaN`` and ``Infinity`` as ``json.dumps`` does, not as null."""
+    if isinstance(value, dict):
+        return {name: with_bare_nan(item) for name, item in value.items()}
+    if isinstance(value, list):
+        return [with_bare_nan(item) for item in value]
+    return msgspec.Raw(json.dumps(value)) if type(value) is float and not math.isfinite(value) else value
+
+
 decode_json: Final = json_decoder()
 """Decodes non-integers as floats or ``ExactFloat``s."""
 decode_decimals: Final = json_decoder(number=to_decimal)

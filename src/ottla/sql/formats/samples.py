@@ -6,17 +6,15 @@ from contextlib import suppress
 from decimal import Decimal
 from typing import Any, Final
 
-from ottla.formats.detection.detector import Sampled
-from ottla.formats.detection.json_types import SQL_RULES
+from ottla.formats.detection.detector import Sampled, parse_json
+from ottla.formats.detection.json_types import kind_of
 from ottla.formats.framing import Part
 from ottla.formats.types.model import DataType
 from ottla.sql import types
 from ottla.sql.formats.coercion import FAILURES, by_upper_case
-from ottla.sql.formats.json_rows import decode_value
 
 FIELDS_MAX: Final = 500
 """Objects with more distinct names than this are maps."""
-_BIGINT_DIGITS: Final = 19
 DEPTH_MAX: Final = 20
 """Deeper values are read as their text."""
 
@@ -36,18 +34,18 @@ def json_values(serialized: Iterable[bytes]) -> list[Any]:
     values = []
     for data in serialized:
         with suppress(*FAILURES):
-            values.append(decode_value(data))
+            values.append(parse_json(data))
     return values
 
 
 def json_type(values: Iterable[Any], depth: int = 0) -> DataType:
     """Return the type that can read all values. If they are of different kinds, or all null, that is STRING."""
     known = [value for value in values if value is not None]
-    match SQL_RULES.kind_of(known):
+    match kind_of(known):
         case "boolean":
             return types.BOOLEAN
         case "number":
-            return _number_type([value for value in known if type(value) in (int, Decimal)])
+            return _number_type(known)
         case "array" if depth < DEPTH_MAX:
             items = (item for value in known if type(value) is list for item in value)
             return types.array_type(json_type(items, depth + 1))
@@ -56,14 +54,10 @@ def json_type(values: Iterable[Any], depth: int = 0) -> DataType:
     return types.STRING
 
 
-def _number_type(numbers: Sequence[int | Decimal]) -> DataType:
-    fractions = [number for number in numbers if isinstance(number, Decimal)]
-    if not fractions:
-        return types.BIGINT if min(numbers) >= -(2**63) and max(numbers) < 2**63 else types.STRING
-    places = max((-min(int(number.as_tuple().exponent), 0) for number in fractions if number.is_finite()), default=0)
-    if SQL_RULES.is_decimal(places):
-        return types.decimal_type(_BIGINT_DIGITS + places, places)
-    return types.DOUBLE
+def _number_type(numbers: Sequence[int | Decimal | float]) -> DataType:
+    if any(type(number) is not int for number in numbers):
+        return types.DOUBLE
+    return types.BIGINT if min(numbers) >= -(2**63) and max(numbers) < 2**63 else types.STRING
 
 
 def _object_type(objects: Sequence[Mapping[str, Any]], depth: int) -> DataType:
