@@ -65,6 +65,12 @@ def test_a_topic_is_aggregated_and_sorted_without_ddl(server: Server, name: str)
         server.rows(f"SELECT * FROM TOPIC '{name.lower()}';")
 
 
+def send(server: Server, topic: str, values: list[str]) -> None:
+    nothing = [None] * len(values)
+    with Producer(server.bootstrap) as producer:
+        producer.send_columns(topic, nothing, [value.encode() for value in values], [1] * len(values), partition=0)
+
+
 def test_fields_that_the_sample_lacks_are_found_in_the_whole_topic(server: Server, name: str) -> None:
     server.create_topic(name, partitions=1)
     usual = {"coupon": None, "buyer": {"id": 1}, "lines": [{"n": 1}], "note": "refund"}
@@ -77,20 +83,31 @@ def test_fields_that_the_sample_lacks_are_found_in_the_whole_topic(server: Serve
         server.rows(f"SELECT refunds FROM TOPIC '{name}';")
 
 
-def test_the_client_is_told_of_the_records_that_do_not_fit_the_sampled_columns(server: Server, name: str) -> None:
+def test_the_columns_of_a_topic_hold_its_unusual_records(server: Server, name: str) -> None:
     server.create_topic(name, partitions=1)
-    unusual = {600: 2.0, 601: "n/a", 602: 2**70, 603: 2.75}
-    produce(server, name, [(n, {"n": n, "price": unusual.get(n, 1)}) for n in range(1_200)])
-    assert server.rows(f"SELECT COUNT(n) FROM TOPIC '{name}';") == [[1_200]]
+    unusual = {600: {"price": 2.5}, 601: {"code": "n/a"}, 602: {"late": True}, 603: {"mass": float("nan")}}
+    rows = [json.dumps({"n": n, "price": 1, "code": 1, "mass": 1} | unusual.get(n, {})) for n in range(1_200)]
+    send(server, name, [*rows, "", " "])
+    assert server.rows(f"SELECT COUNT(*), SUM(price) FROM TOPIC '{name}';") == [[1_200, 1_201.5]]
+    assert server.rows(f"SELECT n FROM TOPIC '{name}' WHERE code = 'n/a' OR CAST(mass AS STRING) = 'NaN';") == [
+        [601],
+        [603],
+    ]
+    assert True in server.rows(f"SELECT * FROM TOPIC '{name}' WHERE n = 602;")[0]
+
+
+def test_the_client_is_told_of_the_records_that_do_not_fit_the_columns(server: Server, name: str) -> None:
+    server.create_topic(name, partitions=1)
+    unusual = {600: "2.0", 601: "n/a", 602: "[", 603: "2.75"}
+    send(server, name, [f'{{"n": {n}, "price": {unusual.get(n, 1)}}}' for n in range(1_200)])
     total = f"SELECT SUM(price) AS total FROM TOPIC '{name}' ORDER BY 1 LIMIT 1;"
     row, error = json.loads(server.ask("/query", {"ksql": total}))[1:]
-    assert (row["row"]["columns"], error["errorMessage"]["error_code"]) == ([1_198], 42200)
+    assert (row["row"]["columns"], error["errorMessage"]["error_code"]) == ([1_200.75], 42200)
     shown = shell(server, "-o", "json", "-e", total)
-    assert (shown.returncode, json.loads(shown.stdout)) == (1, [{"TOTAL": 1_198}])
-    assert f"3 records were skipped, the last at {name}-0, offset 603" in shown.stderr
-    assert "column PRICE: 2.75 is not a BIGINT" in shown.stderr
+    assert (shown.returncode, json.loads(shown.stdout)) == (1, [{"TOTAL": 1_200.75}])
+    assert f"2 records were skipped, the last at {name}-0, offset 602" in shown.stderr
     server.run(f"CREATE STREAM {name} (price BIGINT) WITH (VALUE_FORMAT='JSON');")
-    # A declared column takes 2.75 as 2, but neither the text nor the number beyond its range.
+    # A declared column takes 2.75 as 2, but not what is not JSON.
     assert server.rows(f"SELECT COUNT(price) FROM {name};") == [[1_198]]
     warnings = shell(server, "-e", f"SELECT COUNT(price) FROM {name};").stderr
     assert "2 records were skipped" in warnings

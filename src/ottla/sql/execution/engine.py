@@ -447,7 +447,7 @@ class Engine:
             final_tables=self.catalog.final_tables(),
             combines_rows=self.catalog.combines_rows,
             bounded=select.emit is None,
-            topics=await infer_topics(select, schemas, partial(self._sample, caller)),
+            topics=await infer_topics(select, schemas, partial(self._sample_with_unusual, caller)),
         )
         plan = await self._plan(select, sources, options, caller)
         await require_topics(caller, Operation.READ, plan.sources)
@@ -470,6 +470,11 @@ class Engine:
             timestamp_ahead_ms=TIMESTAMP_MAX if options.bounded else timestamp_ahead_ms(properties),
         )
         return RemotePushQuery(self._pool, specification, self.quotas.of(caller.principal, READS), caller)
+
+    async def _sample_with_unusual(self, caller: Caller, topic: str) -> Sample:
+        sample = await self._sample(caller, topic)  # It checks that the caller may read the topic.
+        scan = TopicScan(self.cluster, self.quotas.of(caller.principal, READS).meter())
+        return {"key": sample["key"], "value": [*sample["value"], *await scan.unusual_values(topic, sample["value"])]}
 
     async def _plan(self, select: Select, sources: Catalog, options: Options, caller: Caller) -> Plan:
         """Plan a client's query. If that fails, it may name fields that the samples of its topics lack."""

@@ -1,15 +1,16 @@
-"""Reads a sample of a topic, from which columns are inferred, or all its values for a rare field."""
+"""Reads a sample of a topic, from which columns are inferred, or all its values for rare fields and types."""
 
 import asyncio
 import time
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing
 from typing import Final
 
-from ottla.client import Consumer, KafkaTimeoutError, TopicPartition
+from ottla.client import Consumer, KafkaTimeoutError, RecordBatch, TopicPartition
 from ottla.client._internal import metered
-from ottla.formats.detection.detector import Sampled
+from ottla.formats.detection.detector import Sampled, detect
 from ottla.formats.detection.sampling import SampleSize, read_sample
+from ottla.formats.detection.unusual import UnusualValues
 from ottla.services.quotas.meter import Meter
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.cluster import Cluster
@@ -19,18 +20,16 @@ SAMPLE_SIZE: Final = SampleSize(records=500, size_bytes=2 * 1024 * 1024, whole_b
 SECONDS_MAX: Final = 30.0
 SCAN_SECONDS_MAX: Final = 30.0
 """Clients wait only so long for the first response to a query: `ottla sql` for a minute."""
+LOOK_AHEAD_RECORDS: Final = 500_000
+LOOK_AHEAD_BYTES: Final = 128 * 1024 * 1024
+"""A topic of JSON up to this size is read before a query, so that its columns hold all records."""
+_CHECKED_AT_ONCE: Final = 1000
 
 
 async def sample_topic(name: str, cluster: Cluster) -> Sample:
     """Return a sample of the committed records. Raises ``SqlError`` and ``KafkaError``."""
-    topics = await cluster.find_topics(name)
-    if name not in topics:
-        raise SqlError(f"topic {name!r} does not exist")
-    partitions = [TopicPartition(name, number) for number in topics[name].partitions]
     async with _consumer(cluster) as consumer:
-        starts = await consumer.start_offsets(partitions)
-        ends = await consumer.end_offsets(partitions)
-        ranges = {partition: range(starts[partition], ends[partition]) for partition in partitions}
+        ranges = await _ranges(name, cluster, consumer)
         try:
             batches = await asyncio.wait_for(read_sample(consumer, ranges, SAMPLE_SIZE), SECONDS_MAX)
         except TimeoutError:
@@ -54,6 +53,31 @@ class TopicScan:
 
     async def values(self, name: str) -> AsyncGenerator[list[Sampled], None]:
         """Yield the values up to the current end offsets, in batches. Raises ``KafkaError``."""
+        async with aclosing(self._batches(name)) as batches:
+            async for batch in batches:
+                yield [Sampled(record.value, record.headers) for record in batch if record.value is not None]
+
+    async def unusual_values(self, name: str, sample: Sequence[Sampled]) -> list[Sampled]:
+        """Return the values with fields or types that a sample lacks, if the topic has JSON and is not large."""
+        if not sample or (await asyncio.to_thread(detect, "value", sample)).name != "json":
+            return []
+        async with _consumer(self._cluster) as consumer:
+            count = sum(map(len, (await _ranges(name, self._cluster, consumer)).values()))
+        size_bytes = count * sum(len(data) for data, _ in sample) // len(sample)
+        if not len(sample) < count <= LOOK_AHEAD_RECORDS or size_bytes > LOOK_AHEAD_BYTES:
+            return []
+        unusual = await asyncio.to_thread(UnusualValues, [data for data, _ in sample])
+        values: list[bytes | None] = []
+        async with aclosing(self._batches(name)) as batches:
+            async for batch in batches:
+                values += batch.values.to_list()
+                if len(values) >= _CHECKED_AT_ONCE:
+                    await asyncio.to_thread(unusual.add, values)
+                    values.clear()
+        await asyncio.to_thread(unusual.add, values)
+        return list(map(Sampled, unusual.found))
+
+    async def _batches(self, name: str) -> AsyncGenerator[RecordBatch, None]:
         with metered(self._meter):
             consumer = _consumer(self._cluster, name)
         async with consumer:
@@ -61,9 +85,19 @@ class TopicScan:
             try:
                 async with aclosing(consumer.read_ranges(seconds=seconds, skip_deleted=True)) as batches:
                     async for batch in batches:
-                        yield [Sampled(record.value, record.headers) for record in batch if record.value is not None]
+                        yield batch
             except KafkaTimeoutError:
                 self.is_incomplete = True
+
+
+async def _ranges(name: str, cluster: Cluster, consumer: Consumer[bytes, bytes]) -> dict[TopicPartition, range]:
+    topics = await cluster.find_topics(name)
+    if name not in topics:
+        raise SqlError(f"topic {name!r} does not exist")
+    partitions = [TopicPartition(name, number) for number in topics[name].partitions]
+    starts = await consumer.start_offsets(partitions)
+    ends = await consumer.end_offsets(partitions)
+    return {partition: range(starts[partition], ends[partition]) for partition in partitions}
 
 
 def _consumer(cluster: Cluster, *topics: str) -> Consumer[bytes, bytes]:

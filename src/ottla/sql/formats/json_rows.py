@@ -15,8 +15,10 @@ from msgspec import DecodeError, Meta, Raw, Struct, defstruct
 from msgspec.json import Decoder
 from msgspec.structs import astuple
 
+from ottla.formats.detection.detector import parse_json
 from ottla.formats.java.numbers import double_text
 from ottla.formats.types.conversion import Convert, nullable, within
+from ottla.formats.types.json_values import schemaless_json
 from ottla.formats.types.model import DataType, Kind
 from ottla.formats.values.json_numbers import encode_decimals
 from ottla.sql.formats.coercion import FAILURES, column_coercer, row_coercer
@@ -47,7 +49,7 @@ _decode_fields: Final = Decoder(dict[str, Raw] | None).decode
 def json_reader(layout: Layout, needed: Sequence[Column]) -> Read:
     """Return the function that reads the ``needed`` columns."""
     if not layout.is_unwrapped:
-        return ObjectReader(needed, layout.on_fraction).read
+        return ObjectReader(needed, layout.on_fraction, is_sampled=layout.format.is_sampled).read
     coercers = [column_coercer(column, layout.on_fraction) for column in needed]
     return lambda data: [coerce(decode_value(data)) for coerce in coercers]
 
@@ -111,7 +113,10 @@ class ObjectReader:
     coercion. Unknown names must fail that path, because any of them might be another spelling of a column.
     """
 
-    def __init__(self, columns: Sequence[Column], on_fraction: OnFraction | None = None) -> None:
+    def __init__(
+        self, columns: Sequence[Column], on_fraction: OnFraction | None = None, *, is_sampled: bool = False
+    ) -> None:
+        self._decode_fields = _decode_untidy_fields if is_sampled else _decode_fields
         self._columns = columns
         self._count = len(columns)
         self._coerce = row_coercer(columns, on_fraction, decode_value)
@@ -151,7 +156,7 @@ class ObjectReader:
 
     def read_leniently(self, data: bytes) -> Row | None:
         """Read any record, and learn its field names."""
-        fields = _decode_fields(data)
+        fields = self._decode_fields(data)
         if fields is None:
             return None
         self._misses += 1
@@ -174,6 +179,14 @@ class ObjectReader:
             return _reject
         types = {self._spellings[column.name.upper()]: _typed(column.type) or Any for column in self._columns}
         return Decoder(_struct_class(types | dict.fromkeys(self._other_names, Raw)), float_hook=Decimal).decode
+
+
+def _decode_untidy_fields(data: bytes) -> dict[str, Raw] | None:
+    """Also read what the inference of columns accepts: a blank value as null, and NaN as the string for it."""
+    try:
+        return _decode_fields(data)
+    except DecodeError:
+        return _decode_fields(encode_decimals(schemaless_json(parse_json(data)))) if bytes(data).strip() else None
 
 
 def _fits_struct(layout: Layout) -> bool:

@@ -170,7 +170,7 @@ def _registered(layout: Layout, write: Callable[[Any], Any], readers: RowReaders
 
 def _json_objects(layout: Layout, needed: Sequence[Column]) -> Serde:
     write: Callable[[Any], Any] = json_writer(layout)
-    reader = ObjectReader(needed, layout.on_fraction)
+    reader = ObjectReader(needed, layout.on_fraction, is_sampled=layout.format.is_sampled)
     write_all = json_bulk_writer(layout, write)
     return BulkSerde("json", write, reader.read, serialize_all=write_all, deserialize_all=reader.read_all)
 

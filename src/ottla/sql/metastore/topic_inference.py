@@ -156,7 +156,7 @@ def _message_name(schema: RegisteredSchema, message: Message) -> str:
 def _json(sample: Sequence[bytes]) -> InferredPart | None:
     """Return the columns of values that are mostly JSON objects."""
     objects = [value for value in json_values(sample) if isinstance(value, dict)]
-    if not objects or 2 * len(objects) < len(sample):
+    if not objects or 2 * len(objects) < sum(bool(data.strip()) for data in sample):
         return None
     serialization, data_type = Format("JSON"), None
     if all(map(has_envelope, objects)):
