@@ -40,7 +40,7 @@ def test_a_value_that_would_change_is_refused(client, expression):
         client.execute(f"SELECT {expression}")
 
 
-@pytest.mark.parametrize("expression", ["1.5e-18::numeric", "[0.0001]::numeric[]", "TRY_CAST(0.0001 AS numeric)"])
+@pytest.mark.parametrize("expression", ["1.5e-18::numeric", "[[0.0001]]::numeric[][]", "TRY_CAST(0.0001 AS numeric)"])
 def test_a_cast_that_would_round_asks_for_a_scale(client, expression):
     with pytest.raises(psycopg.DatabaseError, match="a precision and a scale"):
         client.execute(f"SELECT {expression}")

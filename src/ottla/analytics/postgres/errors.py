@@ -69,6 +69,10 @@ class FatalError(PostgresError):
     """An error that ends the connection."""
 
 
+def unsupported(feature: str, hint: str = "") -> PostgresError:
+    return PostgresError(SqlState.FEATURE_NOT_SUPPORTED, f"{feature} is not supported", hint=hint)
+
+
 TOPIC_ERRORS: Final = (AnalyticsError, KafkaError, RegistryClientError, duckdb.Error, PostgresError)
 """The failures that can concern a single topic."""
 

@@ -11,10 +11,10 @@ from ottla.analytics.connection import Connection
 from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.catalog.database import Catalog
 from ottla.analytics.postgres.catalog.definitions import is_catalog_query
+from ottla.analytics.postgres.dialect.spelling import respell
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.portals import Backend, Namespace, Portal, Prepared, Rows, Select
 from ottla.analytics.postgres.statements.commands import Command, Control, Declare, Fetch, Set, Show, parse_command
-from ottla.analytics.postgres.statements.compatibility import translate
 from ottla.analytics.postgres.statements.copy import Copy
 from ottla.analytics.postgres.statements.parameters import parameter_types
 from ottla.analytics.postgres.statements.queries import parse_query
@@ -51,10 +51,8 @@ class Executor:
             tokens = command.query
         elif command is not None:
             return Prepared(command=command, size=size)
-        query = parse_query(without_database(tokens), self._catalog.parser)
+        query = parse_query(respell(without_database(tokens)), self._catalog.parser)
         backend: Backend = self._catalog if is_catalog_query(query.tree) else self._topics
-        if backend is self._topics:
-            query = translate(query, self._catalog.parser)
         text = f"{query.prefix} {query.body}".lstrip()
         types = parameter_types(query, oids, self._catalog.parser, backend.describe)
         return Prepared(command=command, select=Select(text, backend), parameter_types=types, size=size)

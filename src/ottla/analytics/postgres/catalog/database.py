@@ -16,7 +16,9 @@ from ottla.analytics.database import literal, open_database
 from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.catalog.definitions import STATEMENTS, needed_by
 from ottla.analytics.postgres.catalog.demand import Demand
-from ottla.analytics.postgres.catalog.dialect import Dialect, with_column_names
+from ottla.analytics.postgres.catalog.dialect import Dialect
+from ottla.analytics.postgres.dialect.functions import Macros
+from ottla.analytics.postgres.dialect.names import with_column_names
 from ottla.analytics.postgres.errors import TOPIC_ERRORS, PostgresError, SqlState
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.settings import CATALOG_BYTES_MAX, DATABASE
@@ -52,9 +54,11 @@ class Catalog:
         self._created: set[str] = set()
         self._loaded: dict[str, str] = {}
         self.parser = Parser(self._database)
+        self._macros = Macros(self._database.execute)
 
     def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
         translated = self.parser.text(self._translate(text, arguments, is_running=False))
+        self._macros.create_for(translated)
         self._create(needed_by(translated))
         relation = self._database.sql(translated)
         return list(map(_field, relation.columns, relation.types))
@@ -62,6 +66,7 @@ class Catalog:
     def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
         tree = self._translate(text, arguments, is_running=True)
         translated = self.parser.text(tree)
+        self._macros.create_for(translated)
         needed = needed_by(translated)
         if "_columns" in needed:
             needed.append("_relations")
@@ -89,7 +94,7 @@ class Catalog:
         tree = self.parser.parse(substitute(text, arguments, lambda number: _constant(arguments[number - 1].value)))
         if tree is None:
             raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, "EXPLAIN is not supported for the catalog")
-        tree = transform(tree, with_column_names)
+        tree = transform(tree, partial(with_column_names, source=text))
         if any(map(_is_set_config, find(tree, "FUNCTION"))):
             tree = self._without_uncalled_set_config(tree, is_running=is_running)
         tree = transform(tree, partial(self._with_variables, is_running=is_running))

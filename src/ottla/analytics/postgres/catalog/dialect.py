@@ -5,40 +5,13 @@ from typing import Final
 
 from ottla.analytics.postgres.catalog.definitions import OID_TYPES, catalog_name
 from ottla.analytics.postgres.catalog.generated import REGPROC_COLUMNS, RELATION_OIDS
+from ottla.analytics.postgres.dialect.translation import translate
 from ottla.analytics.postgres.errors import PostgresError, SqlState
-from ottla.analytics.postgres.statements.compatibility import with_like_escape
 from ottla.analytics.postgres.statements.queries import SCALAR_FUNCTIONS
 from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, find, transform
 from ottla.analytics.postgres.values.arrays import parse_array
 
-_TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR", "jsonb": "JSON"}
-_FUNCTIONS: Final = {"json_build_object": "json_object", "~": "regexp_matches", "/": "divide"}
-_VALUE_FUNCTIONS: Final = ("generate_series", "unnest")
-"""The table functions with one column, which has the name of their alias."""
-
-
-def with_column_names(node: Node) -> Node:
-    """Name the columns of a SELECT as PostgreSQL does, before translation changes their expressions."""
-    if node.get("type") != "SELECT_NODE":
-        return node
-    return node | {
-        "select_list": [item | {"alias": item["alias"] or _implicit_alias(item)} for item in node["select_list"]]
-    }
-
-
-def _implicit_alias(expression: Node) -> str:
-    match expression:
-        case {"class": "FUNCTION", "is_operator": False, "function_name": str(name)}:
-            return "count" if name == "count_star" else name
-        case {"class": "WINDOW", "function_name": str(name)}:
-            return name
-        case {"type": "OPERATOR_COALESCE"}:
-            return "coalesce"
-        case {"class": "CAST", "child": {"column_names": [*_, str(name)]}}:
-            return name
-        case {"class": "CAST", "child": child}:
-            return _implicit_alias(child)
-    return ""
+_TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR"}
 
 
 class Dialect:
@@ -49,7 +22,7 @@ class Dialect:
 
     def translate(self, tree: Node) -> Node:
         # Whether a regclass is a name or a number depends on its parent, so that is decided first.
-        return transform(transform(tree, self._with_oids_shown), self._translated)
+        return translate(transform(transform(tree, self._with_oids_shown), self._translated), self._parser)
 
     def _with_oids_shown(self, node: Node) -> Node:
         match node:
@@ -75,18 +48,18 @@ class Dialect:
             case {"class": "TYPE", "type_name": str(name)}:
                 return _renamed(node, "type_name", _TYPES.get(name.lower(), name))
             case {"class": _, "alias": alias}:
-                return self._expression(with_like_escape(node, self._parser)) | {"alias": alias}
+                return self._expression(node) | {"alias": alias}
         return node
 
     def _table_function(self, table: Node) -> Node:
-        """Name a single column after its table, and give a function that returns one value a table of one row."""
+        """Give a function that returns one value a table of one row, whose column has the name of the table."""
         name = table["function"]["function_name"].lower()
         alias = table["alias"] or name
         names = {"alias": alias, "column_name_alias": table["column_name_alias"] or [alias]}
         if name in SCALAR_FUNCTIONS:
             row: Node = self._parser.query("FROM (SELECT $value)", value=table["function"])["from_table"]
             return row | names
-        return table | names if name in _VALUE_FUNCTIONS else table
+        return table
 
     def _expression(self, node: Node) -> Node:
         match node:
@@ -104,8 +77,6 @@ class Dialect:
                 return node | {"right": self._parser.expression("$items::INT8[]", items=self._list(right))}
             case {"class": "FUNCTION", "function_name": "unnest", "arguments": [{"expression": items}]}:
                 return self._parser.expression("unnest($items)", items=self._list(items))
-            case {"class": "FUNCTION", "function_name": name} if name in _FUNCTIONS:
-                return _renamed(node, "function_name", _FUNCTIONS[name]) | {"is_operator": False}
             case {"function_name": name, "schema": schema} if schema.lower() in ("pg_catalog", "information_schema"):
                 return _renamed(node, "function_name", name)
         return node

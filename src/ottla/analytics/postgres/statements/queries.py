@@ -4,6 +4,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.analytics.postgres.dialect import sets
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.tokens import Token, parameter_number, text_of
 from ottla.analytics.postgres.statements.trees import Node, Parser, find, paths
@@ -11,13 +12,13 @@ from ottla.analytics.postgres.statements.trees import Node, Parser, find, paths
 # Other table functions read files, run SQL from a string, take pointers or change the database.
 _TABLE_FUNCTIONS: Final = (
     "generate_series",
-    "json_each",
     "json_tree",
     "pg_get_keywords",
     "pg_show_all_settings",
     "pg_timezone_names",
     "range",
     "unnest",
+    *sets.TABLE_FUNCTIONS,
 )
 SCALAR_FUNCTIONS: Final = ("current_database", "current_schema", "current_schemas", "parse_ident", "string_to_array")
 _READING_NODES: Final = ("SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE", "CTE_NODE")

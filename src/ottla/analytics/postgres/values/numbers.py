@@ -10,7 +10,11 @@ _NEGATIVE: Final = 0x4000
 _NOT_FINITE: Final = {0xC000: "NaN", 0xD000: "Infinity", 0xF000: "-Infinity"}
 
 
-def float_text(value: float) -> str:
+def float_text(value: float, exponent_from: float = 1e15) -> str:
+    """Return the shortest digits. A ``real`` has an exponent from 1e6 on."""
+    if exponent_from <= abs(value) < 1e16:
+        mantissa, _, exponent = format(Decimal(repr(value)).normalize(), "e").partition("e+")
+        return f"{mantissa}e+{exponent:0>2}"
     if math.isfinite(value):
         return repr(value).removesuffix(".0")
     return str(Decimal(value)) if math.isinf(value) else "NaN"

@@ -22,7 +22,7 @@ _T = TypeVar("_T")
 _TEXT: Final[dict[str, Callable[[Any], str]]] = {
     "bool": lambda value: "t" if value else "f",
     "bytea": lambda value: "\\x" + value.hex(),
-    "float4": numbers.float_text,
+    "float4": partial(numbers.float_text, exponent_from=1e6),
     "float8": numbers.float_text,
     "numeric": numbers.numeric_text,
     "date": times.date_text,

@@ -1,0 +1,46 @@
+"""Aggregates and window functions. DuckDB computes them, and a definition converts the result."""
+
+from typing import Final
+
+from ottla.analytics.postgres.dialect.builder import Builder
+from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
+
+# The type of the result depends on that of the argument.
+_BY_ARGUMENT: Final = ("sum", "avg")
+# If one of these sums of squares is 0, DuckDB returns NaN, and PostgreSQL NULL.
+_DIVISORS: Final = {
+    "corr": ("regr_sxx", "regr_syy"),
+    "regr_slope": ("regr_sxx", "regr_sxx"),
+    "regr_intercept": ("regr_sxx", "regr_sxx"),
+}
+_RENAMED: Final = {"every": "bool_and"}
+
+
+def translate_aggregate(call: Node, builder: Builder) -> Node | None:
+    """Return None unless the call is an aggregate or a window function that needs a translation."""
+    name = call["function_name"].lower()
+    arguments = arguments_of(call)
+    orders = call.get("order_bys", {}).get("orders")
+    if call["schema"]:
+        return None
+    if name in _BY_ARGUMENT and len(arguments) == 1:
+        # Only the type of the second aggregate is used.
+        return builder.call(f"_{name}", call, renamed(call, "first") | {"distinct": False})
+    if name in _DIVISORS:
+        return builder.call("_unless_constant", call, *(renamed(call, divisor) for divisor in _DIVISORS[name]))
+    if name in _RENAMED:
+        return renamed(call, _RENAMED[name])
+    if name in ("json_agg", "jsonb_agg") and len(arguments) == 1:
+        documents = with_arguments(renamed(call, "array_agg"), [builder.call("to_json", arguments[0])])
+        return builder.apply("to_json($0)", documents)
+    if name == "ntile":
+        return builder.apply("$0::INTEGER", call)
+    if name == "mode" and orders and not arguments:
+        # Of equally frequent values, DuckDB takes the first.
+        values = with_arguments(renamed(call, "array_agg"), [orders[0]["expression"]])
+        return builder.apply("list_mode($0)", values)
+    if name == "quantile_cont" and orders and len(arguments) == 1:
+        # DuckDB would cut the result to the scale of a decimal.
+        order = orders[0] | {"expression": builder.call("_as_double", orders[0]["expression"])}
+        return call | {"order_bys": call["order_bys"] | {"orders": [order]}}
+    return None

@@ -1,0 +1,72 @@
+"""Builds the expressions of a translation."""
+
+from collections.abc import Mapping
+
+from ottla.analytics.postgres.dialect.functions import with_macro_names
+from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, is_parameter, with_arguments
+from ottla.analytics.postgres.values.arrays import parse_array
+
+
+class Builder:
+    """Has the parser, and the values of the query's parameters by their numbers."""
+
+    def __init__(self, parser: Parser, values: Mapping[str, object]) -> None:
+        self.parser = parser
+        self._values = values
+
+    def apply(self, template: str, *operands: Node) -> Node:
+        """Return an expression of ``$0``, ``$1`` and so on, which may call ``pg.name(...)``.
+
+        Each operand is bound and evaluated once, as the argument of a lambda. A macro alone would copy it for each use,
+        which is exponential in nested calls. Constants stay in place, because some functions require them.
+        """
+        variables = {f"_operand_{index}": operand for index, operand in enumerate(operands) if not is_constant(operand)}
+        body = with_macro_names(template)
+        for index in reversed(range(len(operands))):
+            name = f"_operand_{index}"
+            body = body.replace(f"${index}", name if name in variables else f"${name}")
+        if variables:
+            body = f"invoke(lambda {', '.join(variables)}: {body}, ${', $'.join(variables)})"
+        parts = {f"_operand_{index}": operand for index, operand in enumerate(operands)}
+        return self.parser.expression(body, **parts)
+
+    def call(self, name: str, *operands: Node) -> Node:
+        """Return a call of a function in ``definitions/``."""
+        return self.apply(f'pg."{name}"({", ".join(f"${index}" for index in range(len(operands)))})', *operands)
+
+    def string(self, text: str | None) -> Node:
+        return self.parser.string(text)
+
+    def array(self, text: str) -> Node:
+        """Return a list of strings for a literal such as ``{a,b}``. Raises ``ValueError``."""
+        elements = [self.string(element) for element in parse_array(text.strip())]
+        return with_arguments(self.parser.expression("list_value()"), elements)
+
+    def value(self, node: Node) -> object:
+        """Return the text of a literal, or the value of a parameter. Return None for NULL and for other expressions."""
+        while node["class"] == "CAST":
+            node = node["child"]
+        return self._values.get(node["identifier"]) if is_parameter(node) else constant_text(node)
+
+    def required_text(self, node: Node, role: str) -> str | None:
+        """Return the text of an argument that must be known during the translation, or None for NULL."""
+        value = self.value(node)
+        if not is_constant(node) or not isinstance(value, str | None):
+            raise unsupported(f"a computed {role}", "Write it as a literal, or pass it as a parameter.")
+        return value
+
+
+def is_constant(node: Node) -> bool:
+    """Return True for a literal or a parameter, which may be inside casts."""
+    while node["class"] == "CAST":
+        node = node["child"]
+    return node["class"] in ("CONSTANT", "PARAMETER")
+
+
+def string_literal(node: Node) -> str | None:
+    """Return the text of a string without a cast. PostgreSQL takes its type from the context."""
+    match node:
+        case {"class": "CONSTANT", "literal": {"kind": "STRING"} as literal}:
+            return str(literal.get("text", ""))
+    return None

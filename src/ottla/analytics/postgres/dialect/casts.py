@@ -1,0 +1,160 @@
+"""Casts, and the literals whose type PostgreSQL takes from the other operand."""
+
+import re
+from contextlib import suppress
+from decimal import Decimal
+from typing import Final
+
+from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
+from ottla.analytics.postgres.dialect.names import has_star
+from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
+from ottla.analytics.postgres.statements.trees import Node, find, is_parameter
+
+_SCALE_HINT: Final = "give a precision and a scale, as in numeric(38, 6)"
+_TEXTS: Final = ("text", "varchar", "bpchar")
+_INTEGERS: Final = ("smallint", "integer", "bigint", "int", "int2", "int4", "int8")
+_DECIMALS: Final = ("decimal", "numeric")
+_LOCAL_TIMES: Final = ("date", "timestamp", "timestamp_s", "timestamp_ms")
+_INSTANTS: Final = ("timestamptz", "timestamp with time zone")
+_FRACTION: Final = re.compile(r"-?\d{0,19}\.\d{1,18}")
+_WITH_OFFSET: Final = re.compile(r"\d{4}-\d\d-\d\d[ T][\d:.]+ ?[+-]\d\d(:?\d\d)?")
+# Numbers with units, and then perhaps a time of day. PostgreSQL has more forms, some of which DuckDB misreads.
+_INTERVAL: Final = re.compile(
+    r"\s*@?(\s*[+-]?[\d.]+\s*[a-z]+)*(\s*[+-]?\d+:\d+(:[\d.]+)?)?( ago)?\s*|[+-]?[\d.]+", re.IGNORECASE
+)
+
+
+def translate_type(target: Node) -> Node:
+    is_jsonb = target["type_name"].lower() == "jsonb"
+    if not is_jsonb and target.get("schema") != "pg_catalog":
+        return target
+    name = "JSON" if is_jsonb else target["type_name"]
+    return target | {"type_name": name, "schema": "", "qualified_name": {"path": [name]}, "is_jsonb": is_jsonb}
+
+
+def translate_number(constant: Node, builder: Builder) -> Node:
+    """Return ``1e3`` as a decimal, if it has one of a moderate size."""
+    text = constant["literal"].get("text", "")
+    if constant["literal"]["kind"] != "NUMERIC" or "e" not in text.lower() or abs(Decimal(text).adjusted()) > 17:
+        return constant
+    digits = format(Decimal(text), "f")
+    return builder.parser.expression(digits if "." in digits else f"{digits}::DECIMAL({len(digits)}, 0)")
+
+
+def translate_cast(cast: Node, builder: Builder) -> Node:
+    target = cast["type_expr"]
+    name = target["type_name"].lower()
+    child = cast["child"]
+    if is_parameter(child):
+        return cast  # The gateway has added this cast, to the type of the argument.
+    if _is_plain_numeric(target) and not cast["try_cast"]:
+        return _numeric(child, builder)
+    if any(map(_is_plain_numeric, find(target, "TYPE"))):
+        return _numeric_array(cast, builder)
+    if cast["try_cast"]:
+        return cast
+    if name in _TEXTS:
+        text = child if _is_text(child) else builder.call("_text", child)
+        if target["children"]:
+            return builder.apply("left($0, $1)", text, target["children"][0])
+        return cast | {"child": text}
+    if target.get("is_jsonb"):
+        return builder.call("_jsonb", child)
+    if (text := string_literal(child)) is not None:
+        return cast | {"child": _input(text, name, builder)}
+    if name == "list" and isinstance(value := builder.value(child), str) and value.startswith("{"):
+        return cast | {"child": _input(value, name, builder)}
+    return cast | {"child": _source(child, name, builder)}
+
+
+def _is_text(node: Node) -> bool:
+    """Return True for a string, for NULL and for a cast to text."""
+    is_cast = node["class"] == "CAST" and node["type_expr"]["type_name"].lower() in _TEXTS
+    return is_cast or _is_untyped(node)
+
+
+def _numeric(child: Node, builder: Builder) -> Node:
+    text = string_literal(child)
+    if text is not None and _FRACTION.fullmatch(text):
+        return builder.parser.expression(text)
+    return builder.call("_numeric", child)
+
+
+def _numeric_array(cast: Node, builder: Builder) -> Node:
+    target = cast["type_expr"]
+    if cast["try_cast"] or target["type_name"].lower() != "list" or not _is_plain_numeric(target["children"][0]):
+        message = f"this cast would round to three decimal places: {_SCALE_HINT}"
+        raise PostgresError(SqlState.FEATURE_NOT_SUPPORTED, message)
+    text = string_literal(cast["child"])
+    return builder.call("_numeric_array", cast["child"] if text is None else _input(text, "list", builder))
+
+
+def _is_plain_numeric(target: Node) -> bool:
+    return target["type_name"].lower() in _DECIMALS and not target["children"]
+
+
+def _input(text: str, type_name: str, builder: Builder) -> Node:
+    """Return what DuckDB casts to the value that a string stands for in PostgreSQL."""
+    if type_name == "list" and text.lstrip().startswith("{"):
+        try:
+            return builder.array(text)
+        except ValueError as error:
+            raise PostgresError(SqlState.INVALID_TEXT_REPRESENTATION, f"malformed array literal: {error}") from None
+    if type_name == "bytea" and re.fullmatch(r"\\x(?:[0-9a-fA-F]{2})*", text):
+        return builder.apply("unhex($0)", builder.string(text[2:]))
+    if type_name == "bytea" and "\\" not in text:
+        return builder.apply("encode($0)", builder.string(text))
+    if type_name == "interval":
+        if not _INTERVAL.fullmatch(text):
+            raise unsupported(f"the form of the interval '{text}'", "Write it as in '1 year 2 days 03:00:00'.")
+        return builder.string(text.replace("+", ""))
+    if re.fullmatch(
+        r"-?\d+" if type_name in _INTEGERS else r"\d{4}-[\d\-:. TZ]{5,}(?<!-\d\d:\d\d)(?<!:\d\d-\d\d)", text
+    ):
+        return builder.string(text)
+    return _source(builder.string(text), type_name, builder)
+
+
+def _source(child: Node, type_name: str, builder: Builder) -> Node:
+    """Return the operand of a cast, converted or checked where DuckDB's cast would give another value."""
+    is_number = child["class"] == "CONSTANT" and child["literal"]["kind"] != "STRING"
+    if is_number:
+        return child
+    if type_name in _INTEGERS and not (is_constant(child) and str(builder.value(child)).isdecimal()):
+        return builder.call("_for_integer", child)
+    if type_name in _DECIMALS:
+        return builder.call("_for_decimal", child)
+    if type_name in _LOCAL_TIMES:
+        return builder.call("_for_local_time", child)
+    if type_name in _INSTANTS:
+        return builder.call("_for_instant", child)
+    return child
+
+
+def with_typed_literals(operands: list[Node], builder: Builder) -> list[Node]:
+    """Return operands of one type, with each string read as PostgreSQL reads it for the type of the others.
+
+    DuckDB would round ``'1.005'`` to the scale of a decimal, apply the offset of a time that is compared with a local
+    one, and refuse ``'{1,2}'``.
+    """
+    typed = next((operand for operand in operands if not _is_untyped(operand)), None)
+    if typed is None or has_star(typed):
+        return operands
+    return [_typed_literal(operand, typed, builder) for operand in operands]
+
+
+def _is_untyped(node: Node) -> bool:
+    return node["class"] == "CONSTANT" and node["literal"]["kind"] in ("STRING", "NULL_LITERAL")
+
+
+def _typed_literal(node: Node, typed: Node, builder: Builder) -> Node:
+    text = string_literal(node) or ""
+    if _FRACTION.fullmatch(text):
+        return builder.call("_number_like", typed, node, builder.parser.expression(text))
+    if _WITH_OFFSET.fullmatch(text):
+        return builder.call("_time_like", typed, node)
+    if text.startswith(("{", "[")):
+        with suppress(ValueError):
+            return builder.call("_array_like", typed, node, builder.array(text))
+        return builder.call("_json_like", typed, node)
+    return node

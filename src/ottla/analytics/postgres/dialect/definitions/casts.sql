@@ -1,0 +1,104 @@
+-- Casts, and the text of values. dialect/functions.py explains the format.
+
+-- A decimal keeps its type. A double keeps 15 digits, as in PostgreSQL.
+FUNCTION _numeric(x integer|null) AS x::DECIMAL(20, 0);
+FUNCTION _numeric(x numeric) AS x;
+FUNCTION _numeric(x float) AS pg._unrounded(pg._digits(x))::DECIMAL(38, 18);
+FUNCTION _numeric(x) AS pg._unrounded(x::VARCHAR)::DECIMAL(38, 18);
+FUNCTION _numeric_array(items) AS list_transform(items, lambda _item: pg._numeric(_item));
+FUNCTION _unrounded(number) AS invoke(lambda _digits: if(
+    length(rtrim(regexp_extract(_digits, '\.(\d+)', 1), '0'))
+        - coalesce(TRY_CAST(regexp_extract(_digits, '[eE](.+)', 1) AS INTEGER), 0) > 18,
+    error(_digits || ' has more than 18 decimal places: give a precision and a scale, as in numeric(38, 6)'),
+    _digits
+), number);
+
+-- The operand of a cast.
+FUNCTION _for_decimal(x float) AS pg._digits(x);
+FUNCTION _for_decimal(x) AS x;
+FUNCTION _for_integer(x text) AS
+    if(regexp_matches(x, '^[\s+-]*\d*[.eE]'), error('invalid input syntax for type integer: "' || x || '"'), x);
+FUNCTION _for_integer(x) AS x;
+FUNCTION _for_instant(x text) AS
+    if(regexp_matches(x, '^\s*\d\d?\D'), error('write the date "' || x || '" as YYYY-MM-DD'), x);
+FUNCTION _for_instant(x) AS x;
+-- PostgreSQL ignores an offset, and DuckDB converts to UTC.
+FUNCTION _for_local_time(x text) AS regexp_replace(pg._for_instant(x), '(:[\d.]+) ?[+-][\d:]+$', '\1');
+FUNCTION _for_local_time(x) AS x;
+
+-- A literal with the type of another operand.
+FUNCTION _number_like(other number, string, number) AS number;
+FUNCTION _number_like(other, string, number) AS cast_to_type(string, other);
+FUNCTION _time_like(other date|timestamp, string) AS cast_to_type(pg._for_local_time(string), other);
+FUNCTION _time_like(other, string) AS cast_to_type(string, other);
+FUNCTION _array_like(other array, string, items) AS pg._elements_like(other[1], items);
+FUNCTION _array_like(other, string, items) AS pg._json_like(other, string);
+FUNCTION _elements_like(element numeric, items) AS pg._numeric_array(items);
+FUNCTION _elements_like(element, items) AS cast_to_type(items, [element]);
+FUNCTION _json_like(other json, string) AS coalesce(TRY(pg._jsonb(string)), string::JSON);
+FUNCTION _json_like(other array|nested, string) AS cast_to_type(string, other);
+FUNCTION _json_like(other, string) AS string;
+
+-- _text is the cast, and _output what concat() and format() use.
+FUNCTION _text(x boolean) AS x::VARCHAR;
+FUNCTION _text(x) AS pg._output(x);
+FUNCTION _output(x array) AS pg._array_text(x, x[1]);
+FUNCTION _output(x) AS pg._scalar_text(x);
+FUNCTION _scalar_text(x boolean) AS CASE WHEN x THEN 't' WHEN NOT x THEN 'f' END;
+FUNCTION _scalar_text(x real) AS pg._float_text(x, 1e6);
+FUNCTION _scalar_text(x float) AS pg._float_text(x, 1e15);
+-- PostgreSQL's scale would depend on the value.
+FUNCTION _scalar_text(x quotient) AS rtrim(rtrim(x::VARCHAR, '0'), '.');
+FUNCTION _scalar_text(x numeric) AS regexp_replace(x::VARCHAR, '^(-?)\.', '\10.');
+FUNCTION _scalar_text(x bytea) AS '\x' || lower(hex(x));
+FUNCTION _scalar_text(x interval) AS regexp_replace(
+    regexp_replace(replace(x::VARCHAR, 'month', 'mon'), '(-1 (year|mon|day))\b', '\1s', 'g'),
+    '(-\d+ \w+ )(\d)', '\1+\2', 'g'
+);
+FUNCTION _scalar_text(x) AS x::VARCHAR;
+
+FUNCTION _float_text(x, exponent_from) AS CASE
+    WHEN isnan(x) THEN 'NaN'
+    WHEN isinf(x) THEN replace(x::VARCHAR, 'inf', 'Infinity')
+    WHEN abs(x) >= exponent_from AND NOT contains(x::VARCHAR, 'e') THEN
+        rtrim(rtrim(regexp_replace(replace(x::VARCHAR, '.', ''), '\d', '\0.'), '0'), '.')
+        || printf('e+%02d', strpos(abs(x)::VARCHAR, '.') - 2)
+    ELSE regexp_replace(x::VARCHAR, '\.0$', '')
+END;
+
+FUNCTION _array_text(items, element array|nested) AS items::VARCHAR;
+FUNCTION _array_text(items, element) AS '{' || array_to_string(list_transform(
+    list_transform(items, lambda _item: pg._scalar_text(_item)),
+    lambda _text: CASE
+        WHEN _text IS NULL THEN 'NULL'
+        WHEN regexp_matches(_text, '(?i)^$|^null$|[{},"\\\s]') THEN '"' || regexp_replace(_text, '["\\]', '\\\0', 'g') || '"'
+        ELSE _text
+    END
+), ',') || '}';
+
+FUNCTION pg_typeof(x) AS regexp_replace(list_reduce(
+    [
+        ['^varchar', 'text'], ['^double', 'double precision'], ['^float', 'real'], ['^blob', 'bytea'],
+        ['^(decimal\(.*\)|hugeint)', 'numeric'], ['^(struct|map).*', 'json'], ['^"null"', 'unknown'],
+        ['^(time|timestamp)(_m?s)?\[', '\1 without time zone[']
+    ],
+    lambda _name, _rule: [regexp_replace(_name[1], _rule[1], _rule[2])],
+    [lower(typeof([x]))]
+)[1], '\[\]$', '');
+
+-- For to_char(). `number` has the scale of the template, and `overflow` is the text of a number that is too large.
+FUNCTION _with_scale(x float, example) AS cast_to_type(printf('%.' || pg._scale(example) || 'f', x::DOUBLE), example);
+FUNCTION _with_scale(x, example) AS cast_to_type(x * 1, example);
+FUNCTION _number_text(number, places, zeros, fraction_digits, is_grouped, overflow) AS invoke(
+    lambda _sign, _whole, _fraction: _sign || if(
+        length(_whole) > places,
+        overflow,
+        invoke(
+            lambda _padded: if(is_grouped, ltrim(reverse(regexp_replace(reverse(_padded), '\d{3}', '\0,', 'g')), ','), _padded),
+            lpad(_whole, greatest(length(_whole), zeros, if(contains(overflow, '.') AND (_fraction != '' OR fraction_digits > 0), 0, 1))::INTEGER, '0')
+        ) || if(contains(overflow, '.'), '.' || rpad(_fraction, greatest(length(_fraction), fraction_digits)::INTEGER, '0'), '')
+    ),
+    CASE WHEN number < 0 THEN '-' WHEN number >= 0 THEN '' END,
+    ltrim(split_part(abs(number)::VARCHAR, '.', 1), '0'),
+    rtrim(split_part(abs(number)::VARCHAR, '.', 2), '0')
+);

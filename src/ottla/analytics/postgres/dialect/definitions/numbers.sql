@@ -1,0 +1,88 @@
+-- Arithmetic and numeric functions. dialect/functions.py explains the format.
+
+-- DuckDB's // is / for floats, with an error for a division by zero.
+FUNCTION "/"(a integer, b integer|text|null) AS a // b;
+FUNCTION "/"(a text|null, b integer) AS a // b;
+FUNCTION "/"(a exact, b exact) AS pg._quotient(a, b);
+FUNCTION "/"(a exact, b text) AS pg._quotient(a, pg._numeric(b));
+FUNCTION "/"(a real, b real) AS a // b;
+FUNCTION "/"(a number|text, b number|text) AS a::DOUBLE // b::DOUBLE;
+FUNCTION "/"(a interval, b number) AS if(b = 0 AND a IS NOT NULL, error('Division by zero'), a / b::DOUBLE);
+
+-- A division of doubles gives the whole part, and another one 15 digits of the exact remainder: 0.3 / 0.1 is 3.
+FUNCTION _quotient(a, b) AS invoke(
+    lambda _whole: _whole::DECIMAL(38, 18) + pg._digits((a - _whole * b)::DOUBLE // b::DOUBLE)::DECIMAL(38, 18),
+    trunc(a::DOUBLE // b::DOUBLE)::HUGEINT
+);
+FUNCTION _digits(x real) AS printf('%.6g', x::DOUBLE);
+FUNCTION _digits(x) AS printf('%.15g', x::DOUBLE);
+
+-- A real with any other number is a double.
+FUNCTION "*"(a real, b exact) AS a::DOUBLE * b::DOUBLE;
+FUNCTION "*"(a exact, b real) AS a::DOUBLE * b::DOUBLE;
+FUNCTION "*"(a quotient, b long_fraction) AS pg._product(a, b);
+FUNCTION "*"(a long_fraction, b quotient) AS pg._product(a, b);
+FUNCTION "*"(a interval, b numeric) AS a * b::DOUBLE;
+FUNCTION "*"(a numeric, b interval) AS b * a::DOUBLE;
+
+-- With 18 decimal places. DuckDB's own product would have up to 36, and overflow at 100.
+FUNCTION _product(a, b) AS (trunc(a) * b)::DECIMAL(38, 18) + ((a % 1) * trunc(b))::DECIMAL(38, 18)
+    + ((a % 1)::DECIMAL(19, 18) * (b % 1)::DECIMAL(19, 18))::DECIMAL(38, 18);
+
+FUNCTION "+"(a real, b exact) AS a::DOUBLE + b::DOUBLE;
+FUNCTION "+"(a exact, b real) AS a::DOUBLE + b::DOUBLE;
+FUNCTION "+"(a timestamptz, b interval|text) AS pg._later(a, b::INTERVAL);
+FUNCTION "+"(a interval, b timestamptz) AS pg._later(b, a);
+FUNCTION "+"(a timestamp|time|interval, b text) AS a + b::INTERVAL;
+
+FUNCTION "-"(a real, b exact) AS a::DOUBLE - b::DOUBLE;
+FUNCTION "-"(a exact, b real) AS a::DOUBLE - b::DOUBLE;
+FUNCTION "-"(a date, b date|text) AS (a - b::DATE)::INTEGER;
+FUNCTION "-"(a timestamptz, b interval) AS pg._later(a, -b);
+FUNCTION "-"(a time, b time) AS to_microseconds(epoch_us(a) - epoch_us(b));
+-- A day of the difference has 24 hours, also if the clocks change.
+FUNCTION "-"(a timestamptz, b date|timestamp|timestamptz) AS timezone('UTC', a) - timezone('UTC', b::TIMESTAMPTZ);
+FUNCTION "-"(a date|timestamp, b timestamptz) AS timezone('UTC', a::TIMESTAMPTZ) - timezone('UTC', b);
+
+FUNCTION "#"(a, b) AS xor(a, b);
+FUNCTION "<<"(a int4, b integer) AS a << cast_to_type(pg._checked_shift(b, 32), a);
+FUNCTION "<<"(a integer, b integer) AS a << pg._checked_shift(b, 64);
+FUNCTION ">>"(a int4, b integer) AS a >> cast_to_type(pg._checked_shift(b, 32), a);
+FUNCTION ">>"(a integer, b integer) AS a >> pg._checked_shift(b, 64);
+FUNCTION _checked_shift(n, bits) AS if(n < 0 OR n >= bits, error('the shift is negative, or wider than the number'), n);
+
+FUNCTION round(x float) AS round_even(x::DOUBLE, 0);
+FUNCTION round(x integer) AS x::DOUBLE;
+FUNCTION round(x integer, places) AS round(x::DECIMAL(20, 0), places);
+FUNCTION trunc(x integer|real) AS trunc(x::DOUBLE);
+FUNCTION trunc(x integer, places) AS trunc(x::DECIMAL(20, 0), places);
+FUNCTION ceil(x integer|real) AS ceil(x::DOUBLE);
+FUNCTION ceil(x numeric) AS ceil(x * 1.0);
+FUNCTION floor(x integer|real) AS floor(x::DOUBLE);
+FUNCTION floor(x numeric) AS floor(x * 1.0);
+FUNCTION sign(x numeric) AS sign(x)::DECIMAL(1, 0);
+FUNCTION sign(x number) AS sign(x)::DOUBLE;
+FUNCTION gcd(a int4, b int4) AS gcd(a, b)::INTEGER;
+FUNCTION lcm(a int4, b int4) AS lcm(a, b)::INTEGER;
+FUNCTION div(a, b) AS round(pg._quotient(a - a % b, b));
+FUNCTION to_hex(x int4) AS lower(to_hex(x::BIGINT & 4294967295));
+FUNCTION to_hex(x integer) AS lower(to_hex(x));
+
+-- The second argument has the type of the aggregate's argument.
+FUNCTION _sum(total, x int4) AS total::BIGINT;
+FUNCTION _sum(total, x real) AS total::FLOAT;
+FUNCTION _sum(total, x) AS total;
+FUNCTION _avg(mean float, x exact) AS mean::VARCHAR::DECIMAL(38, 18);
+FUNCTION _avg(mean, x) AS mean;
+FUNCTION _unless_constant(statistic, x_squares, y_squares) AS
+    if(x_squares != 0 AND y_squares != 0, coalesce(statistic, 'NaN'::DOUBLE), NULL);
+FUNCTION _as_double(x number) AS x::DOUBLE;
+FUNCTION _as_double(x) AS x;
+
+-- At most 20 digits before the point, which leaves 18 for the fraction of a common type.
+FUNCTION _narrowed(x long_whole) AS cast_to_type(x, from_json(' null', printf(
+    '"DECIMAL(%d,%d)"', least(pg._precision(x), '20'::INTEGER + pg._scale(x)), pg._scale(x)
+)));
+FUNCTION _narrowed(x) AS x;
+FUNCTION _precision(x) AS regexp_extract(typeof([x]), '\d+')::INTEGER;
+FUNCTION _scale(x) AS regexp_replace(typeof([x]), '.*,(\d+).*', '\1')::INTEGER;

@@ -1,0 +1,156 @@
+"""Compiles ``definitions/*.sql`` into DuckDB's macros.
+
+    FUNCTION round(x float) AS round_even(x::DOUBLE, 0);
+    FUNCTION round(x integer) AS x::DOUBLE;
+
+A call takes the first form whose kinds of types match, and DuckDB's own function if none does. A body is in DuckDB's
+SQL, and ``pg.name(...)`` calls another definition. Names that start with an underscore are only for the translation.
+
+The types are known only when DuckDB binds the query. Its overloads of macros choose by the cost of casts, which is
+ambiguous. So a constant expression numbers the form, and ``from_json`` makes a type of that number, such as
+``BOOLEAN[2]``, which only one overload accepts. The other forms are never bound.
+"""
+
+import re
+from collections.abc import Callable, Iterator
+from functools import cache
+from importlib.resources import files
+from typing import Final
+
+from msgspec import Struct
+
+_PREFIX: Final = "_postgres_"
+_INT4: Final = "U?TINYINT|U?SMALLINT|INTEGER"
+_INTEGER: Final = f"{_INT4}|UINTEGER|BIGINT"
+_NUMERIC: Final = r"DECIMAL\(\d+,\d+\)|U?HUGEINT|UBIGINT"
+# The kinds follow the types that clients see (values/types.py).
+_KINDS: Final = {
+    "int4": _INT4,
+    "integer": _INTEGER,
+    "numeric": _NUMERIC,
+    "exact": f"{_INTEGER}|{_NUMERIC}",
+    "quotient": r"DECIMAL\(38,18\)",
+    "long_fraction": r"DECIMAL\(\d+,([7-9]|1[0-8])\)",
+    "long_whole": r"DECIMAL\(\d+,(\d|1[0-7])\)",
+    "real": "FLOAT",
+    "float": "FLOAT|DOUBLE",
+    "number": f"{_INTEGER}|{_NUMERIC}|FLOAT|DOUBLE",
+    "boolean": "BOOLEAN",
+    "text": "VARCHAR",
+    "bytea": "BLOB",
+    "json": "JSON",
+    "nested": r"(STRUCT|MAP)\(.*\)",
+    "array": r".*\[\d*\]",
+    "date": "DATE",
+    "time": "TIME",
+    "timestamp": "TIMESTAMP(_M?S)?",
+    "timestamptz": "TIMESTAMP WITH TIME ZONE",
+    "interval": "INTERVAL",
+    "null": '"NULL"',
+}
+_FORM: Final = re.compile(r'^FUNCTION "?([^"(]+)"?\(([^)]*)\) AS\s(.*?);$', re.MULTILINE | re.DOTALL)
+
+
+class _Form(Struct, frozen=True, kw_only=True):
+    parameters: list[str]
+    kinds: list[str]
+    """For each parameter its kinds, separated by bars. An empty string stands for any type."""
+    body: str
+
+
+class Macros:
+    """Creates the macros in a database when a query first needs them."""
+
+    def __init__(self, execute: Callable[[str], object]) -> None:
+        self._execute = execute
+        self._created: set[str] = set()
+
+    def create_for(self, text: str) -> None:
+        for macro in dict.fromkeys(re.findall(rf"\b{_PREFIX}\w+", text)):
+            if macro not in self._created and macro in _statements():
+                statement = _statements()[macro]
+                self.create_for(statement.partition("(")[2])
+                self._execute(statement)
+                self._created.add(macro)
+
+
+def is_defined(name: str, argument_count: int) -> bool:
+    return any(len(form.parameters) == argument_count for form in _forms().get(name, ()))
+
+
+def with_macro_names(text: str) -> str:
+    """Replace each ``pg.name(`` or ``pg."operator"(`` by the name of its macro."""
+    return re.sub(r'\bpg\."?([^"(\s]+)"?\(', lambda call: f"{_macro_name(call[1])}(", text)
+
+
+def _macro_name(name: str) -> str:
+    return _PREFIX + (name if name.isidentifier() else f"operator_{name.encode().hex()}")
+
+
+@cache
+def _forms() -> dict[str, list[_Form]]:
+    forms: dict[str, list[_Form]] = {}
+    for file in sorted(files(__package__).joinpath("definitions").iterdir(), key=lambda file: file.name):
+        for name, signature, body in _FORM.findall(file.read_text(encoding="utf-8")):
+            declared = [parameter.strip().partition(" ") for parameter in signature.split(",")]
+            parameters = [parameter for parameter, _, _ in declared]
+            kinds = [kind for _, _, kind in declared]
+            forms.setdefault(name, []).append(_Form(parameters=parameters, kinds=kinds, body=with_macro_names(body)))
+    return forms
+
+
+@cache
+def _statements() -> dict[str, str]:
+    """Return the CREATE statement of each macro."""
+    return {
+        macro: f"CREATE OR REPLACE MACRO {macro}{', '.join(overloads)}"
+        for name, forms in _forms().items()
+        for macro, overloads in _macros(name, forms)
+    }
+
+
+def _macros(name: str, forms: list[_Form]) -> Iterator[tuple[str, list[str]]]:
+    """Yield the name and the overloads of each macro of a function."""
+    macro = _macro_name(name)
+    entries = []
+    for count in sorted({len(form.parameters) for form in forms}):
+        choices = [form for form in forms if len(form.parameters) == count]
+        if any(choices[-1].kinds):
+            choices.append(_own_form(name, count))
+        if len(choices) == 1:
+            entries.append(f"({', '.join(choices[0].parameters)}) AS {choices[0].body}")
+            continue
+        overloads = [
+            f"(form BOOLEAN[{number}], {', '.join(form.parameters)}) AS {form.body}"
+            for number, form in enumerate(choices, 1)
+        ]
+        yield f"{macro}_{count}", overloads
+        arguments = ", ".join(_arguments(count))
+        # No common constants: DuckDB would take one that equals a key of GROUP BY for that column.
+        types = [f"'\"BOOLEAN[{number}]\"'" for number, _ in enumerate(choices, 1)]
+        cases = " ".join(
+            f"WHEN {_condition(form)} THEN {name}" for form, name in zip(choices[:-1], types, strict=False)
+        )
+        chosen = f"from_json(' null', CASE {cases} ELSE {types[-1]} END)"
+        entries.append(f"({arguments}) AS {macro}_{count}({chosen}, {arguments})")
+    yield macro, entries
+
+
+def _own_form(name: str, count: int) -> _Form:
+    """Return the call of DuckDB's own function or operator."""
+    arguments = _arguments(count)
+    return _Form(parameters=arguments, kinds=[""] * count, body=f'"{name}"({", ".join(arguments)})')
+
+
+def _arguments(count: int) -> list[str]:
+    return [f"argument_{number}" for number in range(count)]
+
+
+def _condition(form: _Form) -> str:
+    tests = []
+    for argument, kinds in zip(_arguments(len(form.kinds)), form.kinds, strict=True):
+        if kinds:
+            types = "|".join(_KINDS[kind] for kind in kinds.split("|"))
+            # In a list, because typeof(NULL) is not a constant.
+            tests.append(rf"regexp_full_match(typeof([{argument}]), '(?s)({types})\[\]')")
+    return " AND ".join(tests)

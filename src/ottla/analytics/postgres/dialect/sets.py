@@ -1,0 +1,91 @@
+"""Functions that return sets of rows, in a select list and in FROM. Their definitions return lists."""
+
+from typing import Final
+
+from ottla.analytics.postgres.dialect.builder import Builder
+from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX
+from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
+
+# The function that returns the rows as a list.
+_LISTS: Final = {
+    "regexp_split_to_table": "regexp_split_to_array",
+    "string_to_table": "string_to_array",
+    **dict.fromkeys(("json_array_elements", "jsonb_array_elements"), "json_elements_to_array"),
+    **dict.fromkeys(("json_array_elements_text", "jsonb_array_elements_text"), "json_texts_to_array"),
+    **dict.fromkeys(("json_object_keys", "jsonb_object_keys"), "json_keys"),
+}
+_PAIRS: Final = {
+    **dict.fromkeys(("json_each", "jsonb_each"), "value"),
+    **dict.fromkeys(("json_each_text", "jsonb_each_text"), "value ->> '$'"),
+}
+TABLE_FUNCTIONS: Final = (*_LISTS, *_PAIRS)
+"""The functions in FROM that are translated into ``unnest`` or ``json_each``."""
+_NESTING_MAX: Final = 20
+
+
+def with_sets(node: Node, builder: Builder, *, has_star: bool) -> Node:
+    """Translate the set-returning functions of a SELECT or a table, before their arguments are translated."""
+    match node:
+        case {"type": "SELECT_NODE", "select_list": items}:
+            return node | {"select_list": [_rows(item, builder) | {"alias": item["alias"]} for item in items]}
+        case {"type": "TABLE_FUNCTION"}:
+            return _table(node, builder, has_star=has_star)
+    return node
+
+
+def _rows(node: Node, builder: Builder, depth: int = 0) -> Node:
+    """Unnest a call in casts and operators. In other functions, DuckDB's ``generate_series`` is a list."""
+    match node:
+        case {"class": "CAST", "child": child} if depth < _NESTING_MAX:
+            return node | {"child": _rows(child, builder, depth + 1)}
+        case {"class": "FUNCTION", "is_operator": True} if depth < _NESTING_MAX:
+            return with_arguments(node, [_rows(argument, builder, depth + 1) for argument in arguments_of(node)])
+        case {"class": "FUNCTION", "function_name": "generate_series"} if len(arguments_of(node)) > 1:
+            values = with_arguments(renamed(node, "series_to_array"), arguments_of(node))
+            return builder.parser.expression("unnest($values)", values=values | {"alias": ""})
+        case {"class": "FUNCTION", "function_name": name} if name in _LISTS:
+            return builder.parser.expression("unnest($values)", values=renamed(node, _LISTS[name]) | {"alias": ""})
+        case {"class": "FUNCTION", "function_name": name, "schema": "" | "pg_catalog"} if (
+            name == f"{CALL_PREFIX}regexp_matches"
+        ):
+            raise unsupported("regexp_matches() as a column", "Use regexp_match() for the groups, or ~ for a boolean.")
+    return node
+
+
+def _table(table: Node, builder: Builder, *, has_star: bool) -> Node:
+    call = table["function"]
+    name = call["function_name"].lower()
+    arguments = arguments_of(call)
+    alias = table["alias"] or name
+    columns = table["column_name_alias"]
+    # DuckDB's json_each has more columns, which a query without a star may name.
+    if name in _PAIRS and len(arguments) == 1 and (has_star or name != "json_each"):
+        if table["with_ordinality"] == "WITH_ORDINALITY":
+            raise unsupported(f"{name}() WITH ORDINALITY")
+        template = f"FROM (SELECT key, {_PAIRS[name]} AS value FROM json_each(CAST($document AS JSON)))"  # noqa: S608
+        pairs: Node = builder.parser.query(template, document=arguments[0])["from_table"]
+        return pairs | {"alias": alias, "column_name_alias": columns}
+    if name in _LISTS:
+        call = builder.parser.expression("unnest($values)", values=renamed(call, _LISTS[name]))
+        columns = columns or (["value"] if "elements" in name else [])
+    elif name not in ("generate_series", "unnest"):
+        return table
+    # The only column has the name of the table.
+    table = table | {"function": call, "alias": alias, "column_name_alias": columns or [alias]}
+    return _series(table, builder) if name == "generate_series" else table
+
+
+def _series(table: Node, builder: Builder) -> Node:
+    """Return the series with PostgreSQL's type: ``integer`` for small literals, and ``timestamptz`` for dates."""
+    call = table["function"]
+    arguments = arguments_of(call)
+    literals = [argument.get("literal", {}) for argument in arguments]
+    if not all(literal.get("kind") == "INTEGER" and len(literal["text"]) < 10 for literal in literals):
+        bounds = [builder.parser.expression("series_bound($bound)", bound=bound) for bound in arguments[:2]]
+        return table | {"function": with_arguments(call, [*bounds, *arguments[2:]])}
+    others = ", ordinality" if table["with_ordinality"] == "WITH_ORDINALITY" else ""
+    outer: Node = builder.parser.query(f"FROM (SELECT CAST(n AS INT4){others} FROM t)")["from_table"]  # noqa: S608
+    query = outer["subquery"]["node"] | {"from_table": table | {"column_name_alias": ["n"]}}
+    names = {"alias": table["alias"], "column_name_alias": table["column_name_alias"]}
+    return outer | names | {"subquery": outer["subquery"] | {"node": query}}

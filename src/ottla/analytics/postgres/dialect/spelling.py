@@ -1,0 +1,77 @@
+"""Changes the tokens that DuckDB's parser refuses, or whose meaning its tree would lose."""
+
+from collections.abc import Iterator
+from typing import Final
+
+from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.postgres.statements.tokens import Token
+
+# DuckDB parses any unknown operator with the precedence that these have in PostgreSQL. Its own -> binds less than AND.
+SPELLINGS: Final = {"->": "->|", "#>": "|>", "#>>": "|>>", "#": "|^|", "?": "|@", "?|": "|@|", "?&": "|@&"}
+# In the tree, these names stand for the operators ~ and SIMILAR TO.
+CALL_PREFIX: Final = "called_"
+_OPERATOR_FUNCTIONS: Final = ("regexp_matches", "regexp_full_match")
+_BEFORE_OPERAND: Final = ("select", "by", "where", "and", "or", "limit", ",", "(", "=", "<", ">", "+", "-", "*", "/")
+
+
+def respell(tokens: list[Token]) -> list[Token]:
+    """Return tokens that DuckDB can parse. Only ``translate`` makes the result executable."""
+    tokens = list(_with_whole_operators(tokens))
+    words = [*(token.word for token in tokens), "", "", "", ""]
+    changes: dict[int, str] = {}
+    callers = [""]  # The word before each open parenthesis.
+    for index in range(len(tokens)):
+        previous = words[index - 1]
+        ahead = words[index : index + 5]
+        if ahead[0] == "(":
+            callers.append(previous)
+        elif ahead[0] == ")" and len(callers) > 1:
+            callers.pop()
+        is_type = previous == "::" or (previous == "as" and callers[-1] in ("cast", "try_cast"))
+        found = _type(ahead) if is_type or ahead[1].startswith("'") else _expression(ahead, previous)
+        if ahead[0] in SPELLINGS and previous not in _BEFORE_OPERAND:
+            found = {0: SPELLINGS[ahead[0]]}
+        changes |= {index + distance: text for distance, text in found.items()}
+    if not changes:
+        return tokens
+    return [Token(f" {changes[index]} ") if index in changes else token for index, token in enumerate(tokens)]
+
+
+def _with_whole_operators(tokens: list[Token]) -> Iterator[Token]:
+    """Join ``#`` and ``?`` with the rest of their operator."""
+    pending = ""
+    for token in tokens:
+        if pending and (pending + token.source).strip() in SPELLINGS and pending in ("#", "?"):
+            pending += token.source
+            continue
+        if pending:
+            yield Token(pending)
+        pending = token.source
+    if pending:
+        yield Token(pending)
+
+
+def _type(words: list[str]) -> dict[int, str]:
+    """Return the new text of the words that change, by their index."""
+    match words:
+        case ["float", following, *_] if following != "(":
+            return {0: "DOUBLE"}
+        case ["char" | "character" | "bpchar", "(", length, *_] if length != "1":
+            raise unsupported("the type character(n)", "Cast to varchar(n), and pad with rpad().")
+        case ["char" | "character", following, *_] if following not in ("(", "varying"):
+            return {0: "bpchar(1)"}
+        case ["timestamp", "(", "1" | "2" | "4" | "5" as digits, *_]:
+            raise unsupported(f"the type timestamp({digits})", "The precision can be 0, 3 or 6.")
+    return {}
+
+
+def _expression(words: list[str], previous: str) -> dict[int, str]:
+    match words:
+        case ["extract", "(", field, "from", _]:
+            name = field.strip("'\"")
+            return {0: '"extract"', 2: f"'{name}'", 3: ","} if name.isidentifier() else {}
+        case [name, "(", *_] if name.strip('"') in _OPERATOR_FUNCTIONS:
+            return {0: CALL_PREFIX + name.strip('"')}
+        case ["system" | "bernoulli", "(", size, ")", _] if previous == "tablesample" and size[0] in ".0123456789":
+            return {2: f"{size} PERCENT"}
+    return {}

@@ -1,0 +1,205 @@
+"""Translates the tree of a query, node by node and children first."""
+
+from collections.abc import Mapping
+from functools import partial
+from typing import Final
+
+from ottla.analytics.postgres.dialect.aggregates import translate_aggregate
+from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
+from ottla.analytics.postgres.dialect.calls import translate_call
+from ottla.analytics.postgres.dialect.casts import translate_cast, translate_number, translate_type, with_typed_literals
+from ottla.analytics.postgres.dialect.names import has_star
+from ottla.analytics.postgres.dialect.sets import with_sets
+from ottla.analytics.postgres.dialect.spelling import SPELLINGS
+from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
+from ottla.analytics.postgres.statements.trees import (
+    Node,
+    Parser,
+    arguments_of,
+    nodes,
+    transform,
+    with_arguments,
+)
+
+# These can give a DECIMAL(38, 18).
+_QUOTIENT_SOURCES: Final = ("/", "avg", "numeric", "decimal")
+
+
+def translate(tree: Node, parser: Parser, values: Mapping[str, object] | None = None) -> Node:
+    """Return the tree of a respelled query with PostgreSQL's meaning. Raises ``PostgresError`` for a refusal.
+
+    ``values`` are those of the parameters, by number. Name the columns first, with ``with_column_names``.
+    """
+    builder = Builder(parser, values or {})
+    names = {
+        str(node.get("function_name") or node.get("type_name") or node.get("class")).lower() for node in nodes(tree)
+    }
+    if "jsonb" in names:
+        _refuse_order_of_jsonb(tree)
+    tree = transform(tree, _prepared)
+    tree = transform(tree, partial(with_sets, builder=builder, has_star="star" in names))
+    return transform(tree, _Translation(builder, has_quotients=not names.isdisjoint(_QUOTIENT_SOURCES)).node)
+
+
+def _refuse_order_of_jsonb(tree: Node) -> None:
+    """DuckDB would compare the text, in which 10 is less than 9."""
+    for node in nodes(tree):
+        match node:
+            case {"null_order": _, "expression": operand} | {"class": "BETWEEN", "input": operand}:
+                operands = [operand]
+            case {"class": "COMPARISON", "type": str(kind)} if "THAN" in kind:
+                operands = [node["left"], node["right"]]
+            case _:
+                continue
+        if any(map(_is_jsonb, operands)):
+            raise unsupported("the order of jsonb values", "Extract the value with ->>, and cast it.")
+
+
+def _is_jsonb(node: Node) -> bool:
+    while node.get("function_name") in (SPELLINGS["->"], SPELLINGS["#>"]):
+        node = arguments_of(node)[0]
+    return node["class"] == "CAST" and str(node["type_expr"]["type_name"]).lower() == "jsonb"
+
+
+def _prepared(node: Node) -> Node:
+    if node.get("type") == "PIVOT":
+        # These aggregates cannot be operands of a lambda, and PostgreSQL has no PIVOT. ``transform`` skips a tuple.
+        return node | {"aggregates": tuple(node.get("aggregates", ()))}
+    if node.get("schema") != "pg_catalog" or "function_name" not in node:
+        return node
+    return node | {"schema": "", "qualified_name": {"path": [node["function_name"]]}}
+
+
+class _Translation:
+    def __init__(self, builder: Builder, *, has_quotients: bool) -> None:
+        self._builder = builder
+        self._has_quotients = has_quotients
+
+    def node(self, node: Node) -> Node:
+        match node:
+            case {"type": "DESCENDING", "null_order": "ORDER_DEFAULT"}:
+                return node | {"null_order": "NULLS FIRST"}
+            case {"type": "SET_OPERATION_NODE", "children": queries} if self._has_quotients:
+                return node | {"children": [self._with_branch_columns(query) for query in queries]}
+            case {"class": "TYPE"}:
+                return translate_type(node)
+            case {"class": _, "alias": alias}:
+                return self._expression(node | {"alias": ""}) | {"alias": alias}
+        return node
+
+    def _expression(self, node: Node) -> Node:
+        builder = self._builder
+        match node:
+            case {"class": "CONSTANT"}:
+                return translate_number(node, builder)
+            case {"class": "CAST"}:
+                return translate_cast(node, builder)
+            case {"class": "WINDOW"}:
+                return translate_aggregate(node, builder) or node
+            case {"class": "FUNCTION"}:
+                if node["function_name"] in ("greatest", "least"):
+                    node = with_arguments(node, self._branches(arguments_of(node)))
+                return translate_aggregate(node, builder) or translate_call(node, builder)
+            case {"class": "SUBQUERY", "subquery_type": "ANY"}:
+                return self._any(node)
+            case {"class": "OPERATOR"}:
+                return self._operator(node)
+            case {"class": "CASE"}:
+                return self._case(node)
+            case {"class": "COMPARISON" | "BETWEEN"}:
+                keys = ("left", "right") if node["class"] == "COMPARISON" else ("input", "lower", "upper")
+                return node | dict(zip(keys, with_typed_literals([node[key] for key in keys], builder), strict=True))
+        return node
+
+    def _operator(self, node: Node) -> Node:
+        builder = self._builder
+        operands = node["children"]
+        match node["type"], operands:
+            case "COMPARE_IN" | "COMPARE_NOT_IN", _:
+                return node | {"children": with_typed_literals(operands, builder)}
+            case "GROUPING_FUNCTION", _:
+                return builder.parser.expression("CAST($bits AS INTEGER)", bits=node)
+            case "OPERATOR_COALESCE" | "ARRAY_CONSTRUCTOR", _:
+                return node | {"children": with_typed_literals(self._branches(operands), builder)}
+            case "ARRAY_EXTRACT", [_, index] if not _is_plain_subscript(index):
+                return builder.call("_subscript", *operands)
+            case "ARRAY_SLICE", [array, *bounds] if len(bounds) == 2 and not all(map(_is_plain_subscript, bounds)):
+                # An empty list stands for a missing bound.
+                defaults = [builder.parser.expression(text) for text in ("1", "2147483647")]
+                pairs = zip(bounds, defaults, strict=True)
+                return builder.call(
+                    "_slice", array, *(default if _is_missing(bound) else bound for bound, default in pairs)
+                )
+        return node
+
+    def _case(self, node: Node) -> Node:
+        checks = node["case_checks"]
+        branches = self._branches([*(check["then_expr"] for check in checks), node["else_expr"]])
+        *results, otherwise = with_typed_literals(branches, self._builder)
+        checks = [check | {"then_expr": result} for check, result in zip(checks, results, strict=True)]
+        return node | {"case_checks": checks, "else_expr": otherwise}
+
+    def _branches(self, branches: list[Node]) -> list[Node]:
+        """Narrow the decimals that get a common type. For more than 38 digits, DuckDB would round the fractions."""
+        computed = [branch for branch in branches if not is_constant(branch)]
+        if not self._has_quotients or len(computed) < 2:
+            return branches
+        return [self._narrowed(branch) for branch in branches]
+
+    def _with_branch_columns(self, query: Node) -> Node:
+        if query["type"] != "SELECT_NODE":
+            return query
+        columns = []
+        for item in query["select_list"]:
+            alias = item["alias"] or item.get("column_names", [""])[-1]
+            is_plain_star = item["class"] == "STAR" and not item["relation_name"]
+            expression = item | {"alias": ""} | ({"columns": True} if is_plain_star else {})
+            is_kept = (has_star(item) and not is_plain_star) or item.get("function_name") == "unnest"
+            columns.append(item if is_kept else self._narrowed(expression) | {"alias": alias})
+        return query | {"select_list": columns}
+
+    def _narrowed(self, node: Node) -> Node:
+        return node if is_constant(node) else self._builder.call("_narrowed", node)
+
+    def _any(self, node: Node) -> Node:
+        """Translate ``x = ANY(array)``, which the parser has turned into ``x = ANY(SELECT unnest(array))``."""
+        match node["subquery"]["node"]:
+            # A call that the query itself contains has a length.
+            case {"select_list": [{"function_name": "unnest"} as call]} if not call.get("query_location_length"):
+                [array, *_] = arguments_of(call)
+            case _:
+                return node
+        parser = self._builder.parser
+        if (text := string_literal(array)) is not None:
+            return self._any_of_literal(node, text)
+        if self._builder.value(array) is not None or array["type"] == "ARRAY_CONSTRUCTOR":
+            return node
+        return parser.expression("CASE WHEN $array IS NOT NULL THEN $comparison END", array=array, comparison=node)
+
+    def _any_of_literal(self, node: Node, text: str) -> Node:
+        parser = self._builder.parser
+        try:
+            elements = arguments_of(self._builder.array(text))
+        except ValueError as error:
+            raise PostgresError(SqlState.INVALID_TEXT_REPRESENTATION, f"malformed array literal: {error}") from None
+        if not elements:
+            return parser.expression("false")
+        null = parser.expression("NULL")
+        literals = [null if string_literal(element) is None else element for element in elements]
+        operand, *literals = with_typed_literals([node["child"], *literals], self._builder)
+        if node["comparison_type"] == "COMPARE_EQUAL":
+            return parser.expression("0 IN (0)") | {"children": [operand, *literals]}
+        comparison = parser.expression("0 = 0") | {"type": node["comparison_type"], "left": operand}
+        terms = [comparison | {"right": literal} for literal in literals]
+        return parser.expression("true OR true") | {"children": [*terms, parser.expression("false")]}
+
+
+def _is_plain_subscript(node: Node) -> bool:
+    """Return True for a name or a positive number. DuckDB counts a negative one from the end."""
+    literal = node.get("literal", {})
+    is_positive = literal.get("kind") == "INTEGER" and literal["text"][0] not in "-0"
+    return is_positive or literal.get("kind") == "STRING" or _is_missing(node)
+
+
+def _is_missing(bound: Node) -> bool:
+    return bound.get("function_name") == "list_value"

@@ -1,0 +1,62 @@
+-- One query a line. The gateway and PostgreSQL must give the same names, types and values.
+
+-- Grafana's macros
+SELECT floor(extract(epoch from placed) / 300) * 300 AS "time", avg(price) AS value FROM sales WHERE placed BETWEEN '2024-01-01T00:00:00Z' AND '2024-12-31T23:59:59.999Z' GROUP BY 1 ORDER BY 1
+SELECT extract(epoch from placed) as "time", big FROM sales WHERE placed >= '2023-01-01T00:00:00Z' ORDER BY id
+SELECT floor((big) / 60) * 60 AS "time", count(*) FROM sales GROUP BY 1 ORDER BY 1
+SELECT date_bin('1 hour', placed, TIMESTAMP '2001-01-01') AS time, sum(big) FROM sales GROUP BY 1 ORDER BY 1
+SELECT t AS time, count(id) FROM generate_series('2024-03-29T00:00:00Z'::timestamptz, '2024-04-02T00:00:00Z', '1 day') t LEFT JOIN sales ON date_trunc('day', placed) = date_trunc('day', t) GROUP BY t ORDER BY t
+-- Metabase
+SELECT CAST((DATE_TRUNC('week', CAST((placed + INTERVAL '1 day') AS timestamp)) + INTERVAL '-1 day') AS date) AS "placed", COUNT(*) AS "count" FROM "public"."sales" GROUP BY CAST((DATE_TRUNC('week', CAST((placed + INTERVAL '1 day') AS timestamp)) + INTERVAL '-1 day') AS date) ORDER BY CAST((DATE_TRUNC('week', CAST((placed + INTERVAL '1 day') AS timestamp)) + INTERVAL '-1 day') AS date) ASC
+SELECT (FLOOR((("public"."sales"."price" - 0.0) / 12.5)) * 12.5) + 0.0 AS "price", SUM("public"."sales"."big") AS "sum" FROM "public"."sales" GROUP BY (FLOOR((("public"."sales"."price" - 0.0) / 12.5)) * 12.5) + 0.0 ORDER BY (FLOOR((("public"."sales"."price" - 0.0) / 12.5)) * 12.5) + 0.0 ASC
+SELECT CAST(big AS float) / NULLIF(CAST(small AS float), 0.0), COALESCE(NULLIF((CAST(extract(dow from placed) AS integer) + 1) % 7, 0), 7), SUBSTRING(word, 1, 1234), ROUND(CAST(ratio AS decimal)) FROM sales ORDER BY id
+SELECT (doc::json#>> array['b', 'c']::text[])::text, (doc::jsonb #>> '{l,0}')::decimal, LOWER(word) LIKE '%a%', CEIL((CAST(extract(doy from due) AS integer) / 7.0)) FROM sales ORDER BY id
+SELECT to_timestamp('20240131235958', 'YYYYMMDDHH24MISS'), to_date('31 Jan 2024', 'DD Mon YYYY'), TO_TIMESTAMP(1700000000123 / 1000.0), make_time(1, 2, 0), now() - now()
+SELECT count(*) FROM sales TABLESAMPLE SYSTEM (100)
+SELECT count(*) FROM sales TABLESAMPLE BERNOULLI (100.0) REPEATABLE (1)
+SELECT count(*) FROM sales AS s TABLESAMPLE SYSTEM (0)
+-- Names
+SELECT 1, 'a', true, 1 + 1, NULL, -id, id::text, 1::int, 1::float8, '1'::varchar(2), ARRAY[1], sizes[1], coalesce(1), nullif(1, 2), CASE WHEN true THEN 1 END, CASE WHEN true THEN 1 ELSE id END FROM sales WHERE id = 0
+SELECT count(*), EXISTS (SELECT 1), (SELECT max(1)), (SELECT 1 AS Inner), ARRAY(SELECT 1), trim(' a'), INTERVAL '1' DAY, 'a' ~ 'b', 'a' LIKE 'b', 'a' SIMILAR TO 'b', 1 Total, 2 AS "Mixed", DATE '2020-01-01', current_date - current_date, 1::float AS float
+SELECT count, sum FROM (SELECT count(*), sum(small) FROM sales) t
+SELECT id::text FROM sales ORDER BY id
+SELECT 1 AS n UNION ALL SELECT NULL ORDER BY n DESC
+SELECT 1 AS one, true AS yes, 2 AS two, sum(small) / 2, coalesce(avg(price), sum(price)) FROM sales GROUP BY 1, 2, 3
+-- Numbers
+SELECT 7 / 2, -7 / 2, 7 % -2, 7.0 / 2, 7 / 2::float, floor(0.3 / 0.1), 1700000000123456789 / 1000.0, 1 / 3e10, '7' / 2, 7 / '2', 1e3 / 7, div(7.5, 2), 2 ^ 3 ^ 2
+SELECT round(2.5), round(2.5::float8), round(-3.5::float8), 2.5::int, 2.5::float8::int, 1.005::float8::numeric(10, 2), round(1234, -2), round(avg(x)), avg(x)::int, avg(x) * avg(x * 1000) * avg(x * 1000) FROM (VALUES (2), (3)) t(x)
+SELECT 1e15::float8, 1234567::real, 1e15::float8::text, (-1234567)::real::text, 1e-5::float8::text, '-inf'::float8::text, 0.5::text, 0.1::real * 3, 1.5::float8::numeric::text
+SELECT * FROM (SELECT sum(price) FROM sales) a UNION ALL SELECT * FROM (SELECT avg(price) FROM sales) b ORDER BY 1
+SELECT 'abc'::char, 'abc'::varchar(2), CAST(12345 AS character varying(3)), 'a'::pg_catalog.text, pg_catalog.lower('A'), 1 OPERATOR(pg_catalog.+) 2, 'a' OPERATOR(pg_catalog.~) 'a'
+SELECT pg_typeof(1), pg_typeof(1.5), pg_typeof(word), pg_typeof(ratio), pg_typeof(placed), pg_typeof(placed::timestamp), pg_typeof(sizes) FROM sales WHERE id = 0
+SELECT mode() WITHIN GROUP (ORDER BY x), mode() WITHIN GROUP (ORDER BY x DESC), percentile_cont(0.3) WITHIN GROUP (ORDER BY x DESC), percentile_cont(ARRAY[0.5, 1]) WITHIN GROUP (ORDER BY x), percentile_disc(0.5) WITHIN GROUP (ORDER BY x DESC), every(x > 1) FROM (VALUES (4), (3), (2), (1), (NULL), (NULL)) t(x)
+SELECT sum(DISTINCT small), avg(DISTINCT big) FILTER (WHERE paid), grouping(paid), paid FROM sales GROUP BY ROLLUP (paid) HAVING sum(id) / 2 > 0 ORDER BY 3, 4
+SELECT rank() OVER w, percent_rank() OVER w, cume_dist() OVER w, nth_value(big, 2) OVER w, lead(id, 2, -1) OVER w, sum(small) OVER (w ROWS 1 PRECEDING) FROM sales WINDOW w AS (ORDER BY big DESC, id) ORDER BY id
+SELECT DISTINCT ON (small / 2) small / 2, id FROM sales ORDER BY small / 2 DESC, id
+WITH RECURSIVE r(n) AS (SELECT 100 UNION ALL SELECT n / 3 FROM r WHERE n > 0) SELECT * FROM r
+-- Text
+SELECT format('%s', 'int8'), format('%I.%I', 'public', 'My table'), format('%L %L %L', NULL, 'it''s', 'a\b'), format('%s %1$s $0 pg.x(', 1), format('%5s|%-5s|', 1, 2), format('{}'), format(NULL, 1)
+SELECT to_char(1234.5, '9,999.99'), to_char(-0.5, '99.9'), to_char(0, '999'), to_char(0, '9.99'), to_char(0, 'FM9.99'), to_char(0.5, 'FM9.99'), to_char(12345, '999'), to_char(-12345.6, 'FM9,999.0'), to_char(5, 'FM00'), to_char(12.5, '990.0%'), to_char(0.125::float8, '0.99'), to_char(12, '9G999D9'), to_char(-0.01, '9.9'), to_char(5, '9099')
+SELECT to_char(placed, 'YYYY-MM-DD"T"HH24:MI:SS.USOF TZH:TZM'), to_char(placed, 'MONTH month DAY dy WW W D CC SSSS FF2 yyyy'), to_char(placed::timestamp, 'HH:MI PM, "Q"Q FMHH24 DDTH') FROM sales ORDER BY id
+SELECT substring('abc' FROM 'a|ab'), substring('abc' FROM '(x)?b'), substring('foo bar' FROM '(?i)(BAR|foo)'), regexp_replace('  a ', '^\s+|\s+$', '', 'g'), regexp_replace('ab', '(a)(b)', '\2\1\\'), regexp_match('ab', '(a)(x)?'), 'a b' ~ 'a\b', 'é' ~ '^\w$', regexp_like('A', 'a', 'i')
+SELECT regexp_split_to_array('a1b22c', '\d+'), regexp_split_to_array('abc', ''), regexp_replace('abc', 'x*', '-', 'g'), regexp_replace(E'a\nb', '^', '>', 'gn'), 'abc' ~ ('^' || 'a'), 'abc' SIMILAR TO 'a%' AND true
+SELECT encode('ab'::bytea, 'hex'), decode('6162', 'hex'), encode('é'::bytea, 'base64'), sha256('a'), quote_ident('select'), quote_ident('name'), quote_literal(1), overlay('abc' PLACING 'X' FROM 2), btrim('xax', 'x'), 'a%' LIKE 'a!%' ESCAPE '!'
+-- Times
+SELECT INTERVAL '1.5 days', INTERVAL '1.5 months', INTERVAL '1 day ago', INTERVAL '5m', INTERVAL '1h', INTERVAL '1d', INTERVAL '1w', INTERVAL '1 mon', INTERVAL '100ms', INTERVAL '1 day +02:00', INTERVAL '-1 day 02:00', INTERVAL '-1:30', INTERVAL '90', INTERVAL '1.5 years', INTERVAL '1.5 weeks'
+SELECT INTERVAL '1 month' / 7, INTERVAL '1 month' * 1.5, INTERVAL '1.5' SECOND, '2 days'::text::interval, extract(epoch FROM INTERVAL '-14 months'), extract(day FROM INTERVAL '49 hours'), extract(year FROM INTERVAL '14 months'), date_trunc('hour', INTERVAL '1 day 90 minutes')
+SELECT extract(year FROM DATE '2024-05-01')::text, extract('Second' FROM TIME '01:02:03.5'), extract(timezone FROM placed), extract(millennium FROM placed), extract(julian FROM due), date_part('epoch', due), date_trunc('millennium', placed::timestamp) FROM sales ORDER BY id
+SELECT TIMESTAMPTZ '2024-03-31 02:30', TIMESTAMPTZ '2024-10-27 02:30', TIMESTAMPTZ '2024-03-30 02:30' + INTERVAL '1 day', TIMESTAMPTZ '2024-10-26 02:30' + INTERVAL '1 day', TIMESTAMPTZ '2024-01-01 10:00 America/New_York', '2024-01-01T23:30:00-05:00'::date, '2020-01-01 00:00:00.5'::timestamp(0)
+SELECT * FROM generate_series(DATE '2024-01-31', DATE '2024-04-30', INTERVAL '1 month')
+-- Arrays and sets
+SELECT '{1, 2}'::int[], '{"a b",NULL,"NULL","x\"y"}'::text[], '{1.23456}'::numeric[], '{2024-01-01}'::date[], '{t,f}'::bool[], '{}'::text[], ARRAY[0.0001]::numeric[], 1 = ANY('{}'), 1 <> ALL('{}'), 1.5 = ANY('{1.50}'), 1 = ANY(NULL::int[]), 1 = ANY(SELECT unnest(NULL::int[]))
+SELECT id FROM sales WHERE due = ANY('{2024-01-31,2024-03-30}') OR word = ANY('{a}'::text[]) OR big = ANY(ARRAY[1, 2]) ORDER BY id
+SELECT g, g / 2, n FROM generate_series(1, 3) g, generate_series(5, 1, -3) WITH ORDINALITY AS s(v, n) ORDER BY 1, 3
+SELECT generate_series(1, 3) * 2, generate_series(1, 2)::text
+SELECT id, u FROM sales, unnest(sizes) u ORDER BY 1, 2
+SELECT * FROM regexp_split_to_table('a b', '\s') AS w, string_to_table('x,y', ',') ORDER BY 1, 2
+-- JSON
+SELECT '{"b":1,"a":2}'::jsonb = '{"a": 2, "b": 1}', '{"a":1}'::jsonb ?| '{a,z}', '{"a":1}'::jsonb ?& array['a', 'z'], '{"/a":1,"$r":2,"q\"":3}'::json ->> '/a', '{"$r":2}'::json->>'$r', '{"q\"":3}'::json->>'q"', '[1,2]'::json -> -1, '[1]'::json -> '0', json_extract_path_text('{"a":{"b":"c"}}', 'a', 'b'), '{"*":1,"b":2}'::json ->> '*'
+SELECT id FROM sales WHERE paid AND doc::json -> 'b' ->> 'c' = 'x' OR doc::jsonb->'l' IS NULL AND id > 3 ORDER BY id
+SELECT * FROM json_each('{"a":1,"b":"x"}') a, jsonb_each_text('{"c":"y"}') AS b(k, v), json_array_elements('[1,{}]') c, json_array_elements_text('["s"]'), json_object_keys('{"k":1}') ORDER BY a.key, c.value::text
+SELECT jsonb_array_elements_text('["a",null,1]'), jsonb_build_array(1, 'a', NULL, 0.5), jsonb_typeof('1.5'), jsonb_array_length('[1]')
+SELECT row_to_json(t), json_build_object(id, placed) FROM (SELECT id, word, price, placed::text FROM sales) t ORDER BY id
