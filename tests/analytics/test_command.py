@@ -111,7 +111,7 @@ def test_all_formats_have_all_rows_and_columns(query: Query, monkeypatch, count:
 
 def test_a_plan_is_drawn_and_what_cannot_be_printed_is_refused(query: Query) -> None:
     assert len(query("EXPLAIN SELECT 1").out.splitlines()) > 2
-    assert "VARCHAR" in query("SELECT '[1,]'::JSON", code=1).err
+    assert query("SELECT '[nan,]'::JSON AS a", "-o", "ndjson").out == '{"a":["NaN"]}\n'
     assert ("VARCHAR" if RELEASE >= (2, 0) else "VARIANT") in query("SELECT 1::VARIANT", code=1).err
 
 

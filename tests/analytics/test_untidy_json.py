@@ -87,6 +87,14 @@ def test_sums_and_products_stay_exact_beside_statistics(db, load):
     assert (str(total), power, middle) == ("0.3", Decimal("0.00032"), pytest.approx(0.15))
 
 
+@pytest.mark.parametrize("factors", [3, 5])
+def test_a_product_that_overflows_is_a_double(db, load, factors):
+    topic = load([{"x": 123456123.456789}, {"x": 0.123456789}])
+    assert db.sql(f"SELECT typeof(x) FROM {topic}").fetchone() == ("DECIMAL(28,9)",)
+    [(product,)] = db.sql(f"SELECT max({' * '.join('x' * factors)}) FROM {topic}").fetchall()
+    assert product == pytest.approx(123456123.456789**factors)
+
+
 def test_dataframes_have_floats_for_fractions_without_a_schema(ottla_bootstrap, engine, load):
     pytest.importorskip("pandas")
     pytest.importorskip("polars")
@@ -206,6 +214,7 @@ def test_a_name_that_differs_only_in_case_reads_its_own_field(db, load):
     rows = db.sql(f"SELECT \"userID\", userId, s.A AS x, s['A'] AS y, s.a AS z FROM {topic} ORDER BY _offset")
     assert rows.fetchall() == [(None, "ann", None, None, 1), ("bob", None, 2, 2, None)]
     assert rows.arrow().column_names[:2] == ["userID", "userId"]
+    assert db.sql(f"SELECT {{userID: userID::VARCHAR}} FROM {topic} OFFSET 1").fetchall() == [({"userID": "bob"},)]
     joined = f"SELECT u.userID FROM {topic} t JOIN (SELECT 'bob' AS userid) u ON t.userID = u.userID"
     assert db.sql(joined).fetchall() == [("bob",)]
 

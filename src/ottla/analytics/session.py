@@ -180,6 +180,8 @@ class Session:
             return self.catalog.declare_missing(error)
         if isinstance(error, CompactedError):
             return self.catalog.statement.execution.is_repeatable
+        if isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException):
+            return self.catalog.statement.fall_back_to_doubles(error)
         if isinstance(error, duckdb.BinderException):
             try:
                 return self.catalog.resolve(error)

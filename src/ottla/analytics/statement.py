@@ -5,6 +5,7 @@ from functools import cached_property
 from itertools import islice, pairwise
 from typing import Final
 
+import duckdb
 import pyarrow as pa
 
 from ottla.analytics.database import Column, Parameters, words_of
@@ -85,6 +86,13 @@ class Statement:
         spelling = next(self._other_spellings, None)
         self._spelling = spelling or self._spelling
         return spelling is not None
+
+    def fall_back_to_doubles(self, error: duckdb.Error) -> bool:
+        """Return True if inferred decimals may have caused an overflow, and are doubles from now on."""
+        if self.reads_doubles or not self.has_fractions or "DECIMAL" not in str(error):
+            return False
+        self.reads_doubles = True
+        return True
 
     def presented(self, exact: pa.Schema, with_doubles: pa.Schema) -> pa.Schema:
         """Return a table's columns for DuckDB. ``with_doubles`` are those of them that can have inferred decimals."""

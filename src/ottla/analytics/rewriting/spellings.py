@@ -52,8 +52,11 @@ def _uses(text: str, hidden: Collection[tuple[str, str]]) -> dict[_Use, list[Tok
         is_subscript = words[index - 1] == "[" and token.text.startswith("'")
         name = token.text[1:-1] if is_subscript else token.name
         is_table = (qualifier or words[index - 1]) in _BEFORE_TABLES
+        is_label = words[index + 1] == ":" and words[index - 1] in ("{", "(", ",")
+        if is_table or is_label or words[index + 1] == "(" or token.word in _reserved_words():
+            continue
         for own, replacement in hidden:
-            if own == name and not is_table and words[index + 1] != "(" and token.word not in _reserved_words():
+            if own == name:
                 uses[_Use(qualifier, own, replacement)].append(token)
     return uses
 

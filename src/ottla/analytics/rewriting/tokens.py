@@ -6,7 +6,7 @@ from typing import Final, NamedTuple
 
 import duckdb
 
-_TOKEN: Final = re.compile(rb"""(?s)"(?:[^"]|"")*"|'(?:[^']|'')*'|[\w$\x80-\xff]+|.""")
+_TOKEN: Final = re.compile(rb"""(?s)"(?:[^"]|"")*"|'(?:[^']|'')*'|[\w$\x80-\xff]+|::|.""")
 
 
 class Token(NamedTuple):

@@ -33,6 +33,11 @@ MatchesSchema = Callable[[bytes, Headers], bool]
 
 JSON_ERRORS: Final = (msgspec.DecodeError, ValueError, ArithmeticError, RecursionError)
 _parse_standard_json: Final = msgspec.json.Decoder(float_hook=Decimal).decode
+_MAY_BE_UNTIDY: Final = re.compile(rb"(?:\xef\xbb\xbf)?\s*(?:[\[{]|NaN|-?Infinity)")
+_UNTIDY: Final = re.compile(
+    rb"""(?P<text>"(?:[^"\\]++|\\.)*+"?)|\b(?P<word>nan|inf|infinity)\b|,(?=\s*+[\]}])|\A\xef\xbb\xbf""",
+    re.IGNORECASE | re.DOTALL,
+)
 LONG_BYTES: Final = 8
 _INTEGER_BYTES: Final = 4
 _PROBES: Final = 20
@@ -66,17 +71,27 @@ class Detected(NamedTuple):
 def parse_json(data: bytes) -> Any:
     """Return JSON with its fractions as decimals of any size. Raises one of ``JSON_ERRORS``.
 
-    ``NaN`` and ``Infinity``, which Python's ``json.dumps`` writes, are floats.
+    Like DuckDB it accepts a byte order mark, trailing commas, and ``NaN`` and ``Infinity``, which become floats.
     """
     try:
         return _parse_standard_json(data)
     except msgspec.DecodeError:
         text = bytes(data)
-        if b"NaN" not in text and b"Infinity" not in text:
+        if not _MAY_BE_UNTIDY.match(text) or (standard := standard_json(text)) == text:
             raise
-    # The standard library accepts more than these words, such as half of a surrogate pair.
-    _parse_standard_json(text.replace(b"NaN", b"0").replace(b"Infinity", b"0"))
-    return json.loads(text, parse_float=Decimal)
+    # The standard library accepts more than NaN, such as half of a surrogate pair.
+    value = _parse_standard_json(standard)
+    with_words = _tidied(text, lambda word: b"NaN" if word.lower() == b"nan" else b"Infinity")
+    return value if with_words == standard else json.loads(with_words, parse_float=Decimal)
+
+
+def standard_json(data: bytes) -> bytes:
+    """Return what ``parse_json`` accepts as standard JSON of the same types: NaN and infinity become a fraction."""
+    return _tidied(data, lambda _: b"0.5")
+
+
+def _tidied(data: bytes, spell: Callable[[bytes], bytes]) -> bytes:
+    return _UNTIDY.sub(lambda match: spell(match["word"]) if match["word"] else match["text"] or b"", data)
 
 
 def no_registry(_data: bytes, _headers: Headers) -> bool:

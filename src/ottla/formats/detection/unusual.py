@@ -11,7 +11,7 @@ from typing import Annotated, Any, Final
 
 import msgspec
 
-from ottla.formats.detection.detector import JSON_ERRORS, parse_json
+from ottla.formats.detection.detector import JSON_ERRORS, parse_json, standard_json
 from ottla.formats.detection.json_types import kind_of
 
 FOUND_MAX: Final = 100
@@ -47,7 +47,7 @@ class UnusualValues:
         with suppress(*JSON_ERRORS):
             value = parse_json(data)
             # NaN is only a reason if 0.5 would be one. A value that is no object is a bad record.
-            if type(value) is dict and not self._fits(data.replace(b"NaN", b"0.5").replace(b"Infinity", b"0.5")):
+            if type(value) is dict and not self._fits(standard_json(data)):
                 self.found.append(data)
                 self._examples.append(value)
                 self._check = msgspec.json.Decoder(_annotation(self._examples, 0)).decode
