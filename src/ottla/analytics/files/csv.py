@@ -4,15 +4,13 @@ DuckDB's own detection guesses without saying so: it may skip the rows above an 
 01/02/2026. Here a column's type follows from all of its cells, and a cell with two readings is an error.
 """
 
-import re
 import warnings
 from array import array
 from collections.abc import Callable, Iterator, Sequence
-from contextlib import suppress
-from datetime import datetime, time
+from datetime import datetime
 from decimal import Decimal
 from pathlib import Path
-from typing import Any, Final
+from typing import Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -20,10 +18,8 @@ import pyarrow.compute as pc
 from ottla.analytics.decoding.columns import BIGINT_DIGITS, decimal_of, to_arrow
 from ottla.analytics.decoding.inference import PLACES_MAX
 from ottla.analytics.errors import AnalyticsError
-from ottla.formats.csv.cells import NULLS
-from ottla.formats.csv.dates import DateReader, is_date
 from ottla.formats.csv.encodings import TextDecoder
-from ottla.formats.csv.numbers import NumberReader, is_number
+from ottla.formats.csv.inference import UnreadableCell, infer_values, is_missing, stray_text
 from ottla.formats.csv.options import Caller, CsvFormat
 from ottla.formats.csv.rows import QUOTING, Row, RowReader
 from ottla.formats.types.arrow import DECIMAL128_DIGITS
@@ -38,12 +34,6 @@ PROGRAM: Final = Caller(
     decimal_mark="decimal_mark",
     date_order="date_order",
 )
-_BOOLEANS: Final = {"true": True, "false": False}
-_CODE: Final = re.compile(r"0\d|\+\d{7}")
-"""Postal codes and phone numbers would lose their first character as numbers."""
-_NANOSECONDS: Final = re.compile(r"[.,]\d{6}0*[1-9]")
-
-Parse = Callable[[str], Any]
 
 
 class CsvSettings(CsvFormat, frozen=True, kw_only=True):
@@ -131,61 +121,31 @@ class _CsvFile:
 
     def _typed(self, name: str, cells: pa.ChunkedArray) -> pa.ChunkedArray:
         """Return a column as booleans, numbers or dates if all of its values are such, and otherwise as text."""
-        spellings = [
-            cell for cell in cells.unique().drop_null().to_pylist() if cell.strip().lower() not in ("", *NULLS)
-        ]
+        spellings = [cell for cell in cells.unique().drop_null().to_pylist() if not is_missing(cell)]
         try:
-            values = self._values([cell.strip() for cell in spellings]) if spellings else None
-        except _Unreadable as error:
+            values = self._values(spellings) if spellings else None
+        except UnreadableCell as error:
             fix = "correct the cell, or read all cells as text with read_csv('FILE', all_varchar = true)."
             raise self._caller.error(f"{self._place(name, cells, spellings[error.index])} {error}", fix) from None
         if values is not None:
             return values.take(pc.index_in(cells, pa.array(spellings)))
-        # A total, a unit or a spreadsheet's error turns a column into text, which sorts 9 after 10.
-        others = [cell for cell in spellings if not is_number(cell.strip()) and not is_date(cell.strip())]
-        if 0 < 2 * len(others) <= len(spellings):
-            self._caller.note(f"{self._place(name, cells, others[0])} is not a number or date, so the column is text")
+        if (stray := stray_text(spellings)) is not None:
+            self._caller.note(f"{self._place(name, cells, stray)} is not a number or date, so the column is text")
         return cells
 
     def _place(self, name: str, cells: pa.ChunkedArray, cell: str) -> str:
         return f"{self._path}, line {self._line_numbers[cells.index(cell).as_py()]}, column {name!r}: {cell!r}"
 
-    def _values(self, texts: Sequence[str]) -> pa.Array | None:
+    def _values(self, cells: Sequence[str]) -> pa.Array | None:
         assert self._reader.layout is not None
-        if all(text.lower() in _BOOLEANS for text in texts):
-            return pa.array([_BOOLEANS[text.lower()] for text in texts])
-        if all(map(is_number, texts)):
-            if any(map(_CODE.match, texts)):
-                return None
-            point_is_usual = self._reader.layout.delimiter != ";"
-            decimal_mark = self._options.decimal_mark
-            numbers = NumberReader(decimal_mark, point_is_usual=point_is_usual, option=self._caller.decimal_mark)
-            return _number_array(_parsed(numbers.number, texts))
-        if all(map(is_date, texts)):
-            dates = DateReader(self._options.date_order, option=self._caller.date_order)
-            return _date_array(_parsed(dates.timestamp, texts), texts)
-        return None
-
-
-class _Unreadable(ValueError):
-    def __init__(self, index: int, reason: str) -> None:
-        super().__init__(reason)
-        self.index = index
-
-
-def _parsed(parse: Parse, texts: Sequence[str]) -> list[Any]:
-    """Parse all texts. Those that fail get a second try, because a later one may have settled the notation."""
-    values: list[Any] = [None] * len(texts)
-    for index, text in enumerate(texts):
-        with suppress(ValueError):
-            values[index] = parse(text)
-    for index, text in enumerate(texts):
-        if values[index] is None:
-            try:
-                values[index] = parse(text)
-            except ValueError as error:
-                raise _Unreadable(index, str(error)) from None
-    return values
+        values = infer_values(cells, self._options, self._reader.layout.delimiter, self._caller)
+        if values is None:
+            return None
+        if isinstance(values[0], Decimal):
+            return _number_array(values)
+        if isinstance(values[0], datetime):
+            return pa.array(values, pa.timestamp("us", "UTC" if values[0].tzinfo else None))
+        return pa.array(values)
 
 
 def _number_array(numbers: Sequence[Decimal]) -> pa.Array | None:
@@ -201,16 +161,3 @@ def _number_array(numbers: Sequence[Decimal]) -> pa.Array | None:
     # With all 38 digits, CASE and UNION would round the other operand to this scale.
     decimal = decimal_of(max(whole_digits, BIGINT_DIGITS), scale)
     return pa.array(numbers, to_arrow(decimal)) if fits_decimal else None
-
-
-def _date_array(moments: Sequence[datetime], texts: Sequence[str]) -> pa.Array | None:
-    if any(map(_NANOSECONDS.search, texts)):
-        return None
-    has_offset = [moment.tzinfo is not None for moment in moments]
-    if all(has_offset):
-        return pa.array(moments, pa.timestamp("us", "UTC"))
-    if any(has_offset):
-        raise _Unreadable(has_offset.index(False), "has no UTC offset, unlike other cells of the column")
-    if all(moment.time() == time() for moment in moments):
-        return pa.array([moment.date() for moment in moments])
-    return pa.array(moments, pa.timestamp("us"))
