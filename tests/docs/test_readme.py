@@ -34,7 +34,7 @@ def test_the_readme_is_short() -> None:
 
 
 def test_the_examples_run_and_leave_room_for_the_tour(tmp_path: Path) -> None:
-    produce, fixture, frame, query = (block for block in blocks(README) if block.language in {"bash", "python"})
+    produce, frame, fixture, query = (block for block in blocks(README) if block.language in {"bash", "python"})
     with started(tmp_path, "--services", "all") as (_, addresses):
         variables = environment(tmp_path, addresses)
         for program in (fixture, frame):
@@ -42,7 +42,10 @@ def test_the_examples_run_and_leave_room_for_the_tour(tmp_path: Path) -> None:
             (tmp_path / program.title).write_text(content, encoding="utf-8")
 
         orders = [line for line in produce.content.splitlines() if line.startswith("{")]
-        assert run_shell(produce.content, tmp_path, variables).splitlines() == orders
+        printed = run_shell(produce.content, tmp_path, variables).splitlines()
+        assert printed[: len(orders)] == orders
+        _, *totals = printed[len(orders) :]
+        assert ", ".join(" ".join(row.split()) for row in totals) == last_comment(produce.content)
 
         assert "1 passed" in run_shell(f"python -m pytest -q {fixture.title}", tmp_path, variables)
 
