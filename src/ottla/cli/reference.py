@@ -53,8 +53,24 @@ A position is `start`, `end`, an offset, `-N` (before the end), `+N` (after the 
 | a blank line | an empty value; nothing with `-K`, `--key-field`, a template of several fields, or `-f json` |
 | indented JSON documents, as `jq .` prints them | one record per document; with `-f lines`, one per line |
 | a JSON array | one record; one per element with `-f array`, or with a `--schema` that is not an array |
+| gzip or zstd, also of several members | the unpacked content, by these same rules |
+| Parquet, without `-f` and `-K` | one JSON object per row; needs `ottla[analytics]` |
+| [CSV](../clients/csv.md) | one JSON object per row with `-f csv`; without `-f` its lines, and a warning for `*.csv` |
+| other archives, spreadsheets, images, PDF, Avro containers, databases | nothing: the file is refused |
 
-With `--raw` only LF ends a line, and all other bytes are sent unchanged.
+Binary files are recognized by their content, also on stdin. To send binary data, use `-f file`, which sends each file
+unchanged as one record, or `--raw`, with which only LF ends a line and all other bytes are sent unchanged. Without `-f`
+and `-K`, binary data of an unknown kind is split into lines with a warning. It is refused if it is a file of at least
+1 KiB that does not end with LF.
+
+A compressed file is checked to its end before its first record is sent. A pipe is unpacked as it arrives, so an error
+reports how many records were acknowledged; with zstd, the last lines may wait for more input. Memory does not grow with
+the input.
+
+A row of Parquet has the JSON of [`ottla query --to-topic`](analytics.md#formats-of-a-write), and takes `--key-field`
+and `--schema` like any JSON value. Integers, decimals and timestamps keep all digits, dates and times are ISO 8601, and
+bytes are Base64. A column of Parquet's type `INTERVAL` is an error. Parquet from a pipe is first copied to a temporary
+file.
 
 A JSON value of several lines is sent without the space between its tokens, unless `-f document` or `-f array` is
 combined with `--raw`. Numbers, strings and the order of fields stay as they are written. `-f array` reads an array of

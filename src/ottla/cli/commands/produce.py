@@ -1,6 +1,7 @@
 """`ottla produce`: send the lines or JSON documents of stdin or of files to a topic, as they are read."""
 
 import os
+import re
 import sys
 from collections.abc import Mapping, Sequence
 from functools import partial
@@ -13,7 +14,7 @@ from ottla.cli.options import HELP_NAMES, Failure, Number, complete_topic, conne
 from ottla.cli.output.printing import Progress, say
 from ottla.cli.records.csv.options import CsvOptions, csv_options
 from ottla.cli.records.input_detection import quoted_csv_line
-from ottla.cli.records.lines import Chunk, Input, LineSplitter, Splitter
+from ottla.cli.records.lines import Chunk, FileSplitter, LineSplitter, Splitter
 from ottla.cli.records.parsers import (
     FIX_LINE,
     JSON_FORMATS,
@@ -31,6 +32,7 @@ from ottla.cli.records.schema_values import SchemaOptions, Schemas, registry_opt
 if TYPE_CHECKING:
     import asyncio
 
+    from ottla.cli.records.files.reading import Input
     from ottla.cli.records.placement import Placement
     from ottla.client import Producer
 
@@ -38,6 +40,7 @@ BATCH_BYTES: Final = 256 * 1024
 PACE_SECONDS: Final = 0.005
 DRAIN_SECONDS: Final = 10.0
 """How long the command waits for acknowledgements after the first Ctrl-C. A second Ctrl-C ends it at once."""
+_CSV_NAME: Final = re.compile(r"\.[ct]sv(\.gz|\.zstd?)?$", re.IGNORECASE)
 EXAMPLES: Final = """\b
 Examples:
   echo 'hello, world' | ottla produce greetings
@@ -45,6 +48,9 @@ Examples:
   ottla produce orders order.json                       # an indented document
   ottla produce orders -f array --key-field id a.json   # one record per element
   ottla produce orders -f csv --key-column id a.csv     # one JSON object per row
+  ottla produce orders -f csv --infer-types a.csv.gz    # with numbers and nulls
+  ottla produce orders --key-field id a.parquet         # one JSON object per row
+  ottla produce photos -f file a.png b.png              # one record per file
   ottla produce prices -K : prices.txt                  # key:value
   ottla produce orders -f '%k\\t%h\\t%v' a.tsv b.tsv      # key, headers, value
   ottla consume a -e -f json |
@@ -77,11 +83,13 @@ def _delay(_ctx: click.Context, _parameter: click.Parameter, text: str | None) -
     "form",
     default="auto",
     show_default=True,
-    metavar="auto|lines|document|array|csv|json|TEMPLATE",
-    help="auto: lines, but an indented JSON document is one value. lines: each line is a value, JSON or not. "
+    metavar="auto|lines|document|array|csv|file|json|TEMPLATE",
+    help="auto: lines, but an indented JSON document is one value, and so is each row of Parquet. "
+    "lines: each line is a value, JSON or not. "
     "document: each JSON document is a value. array: each element of a JSON array is a value. "
-    "csv: each row becomes a JSON object of strings, or a value "
-    "of --schema. json: the output of `consume -f json` or `kcat -J`, with keys and headers. Or a template "
+    "csv: each row becomes a JSON object of strings or of --infer-types, or a value of --schema. "
+    "file: each file is one value, with its bytes unchanged. "
+    "json: the output of `consume -f json` or `kcat -J`, with keys and headers. Or a template "
     "of fields with separators: %k %v %p %T %h, %k{hex}, %v{base64}.",
 )
 @click.option("-k", "--key", help="The key of every record.")
@@ -95,7 +103,10 @@ def _delay(_ctx: click.Context, _parameter: click.Parameter, text: str | None) -
     "-Z", "--empty-is-null", is_flag=True, help="Send empty values as null (tombstones on a compacted topic)."
 )
 @click.option(
-    "--raw", is_flag=True, help="Send bytes unchanged, including a trailing CR, a byte-order mark and UTF-16."
+    "--raw",
+    is_flag=True,
+    help="Send the bytes of each line unchanged, including a trailing CR, a byte-order mark, UTF-16, and compressed "
+    "or other binary data.",
 )
 @click.option(
     "--schema",
@@ -144,20 +155,31 @@ def command(
 ) -> None:
     """Send FILEs or stdin to TOPIC, one record per line or per indented JSON document.
 
+    gzip and zstd are unpacked, and each row of a Parquet file becomes a JSON object. Other binary files are refused.
+
     The line ending (LF or CRLF) is removed. UTF-16 with a byte-order mark is converted to UTF-8; other encodings, such
     as Latin-1, are sent unchanged. A missing topic is created if the broker allows auto-creation.
 
     A record with the header ottla.expected.offset is a conditional append. The command waits for its result, and stops
     at a conflict.
     """
+    from ottla.cli.records.files.reading import Input
+
     given = {name: rest.pop(name) for name in ("registry", "key_schema", "schema", "message")}
     schemas = SchemaOptions(connection=connection, **given) if given["schema"] or given["key_schema"] else None
     csv = CsvOptions(**{name: rest.pop(name) for name in CsvOptions.__struct_fields__})
     options = _options(**rest)
     _check_csv(form, csv, options, raw=raw)
     _check_json(form, options)
-    if schemas is None and (csv.decimal_mark or csv.date_order):
-        raise click.UsageError("--decimal-mark and --date-order need --schema: without it, cells stay text")
+    if csv.infer_types and given["schema"]:
+        raise click.UsageError("--infer-types and --schema are mutually exclusive")
+    if schemas is None and not csv.infer_types and (csv.decimal_mark or csv.date_order):
+        raise click.UsageError(
+            "--decimal-mark and --date-order need --schema or --infer-types: otherwise cells stay text"
+        )
+    if form.lower() == "auto" and schemas is None and not raw:
+        _warn_of_csv_files(files)
+    raw = raw or form.lower() == "file"
     reading = _InputFormat(
         name=form.lower(),
         raw=raw,
@@ -168,7 +190,8 @@ def command(
         schemas=schemas,
     )
     arguments = {"acks": acks if acks == "all" else int(acks), "compression": compression}
-    run_client(_produce(connection, Input(files, raw=raw), reading, arguments, options))
+    source = Input(files, raw=raw, detects_format=reading.name == "auto" and options.separator is None)
+    run_client(_produce(connection, source, reading, arguments, options))
 
 
 class _InputFormat(NamedTuple):
@@ -189,6 +212,8 @@ class _InputFormat(NamedTuple):
         from ottla.cli.records.json_input.detection import ArrayDetector, DocumentDetector
         from ottla.cli.records.json_input.documents import DocumentSplitter
 
+        if self.name == "file":
+            return FileSplitter(source)
         if self.name in JSON_FORMATS:
             return DocumentSplitter(source, elements=self.name == "array", keeps_space=self.raw)
         splitter: Splitter = LineSplitter(source, raw=self.raw)
@@ -212,9 +237,9 @@ def _parser(form: str, options: ProduceOptions, *, has_schemas: bool, has_key_sc
 
 def _check_json(form: str, options: ProduceOptions) -> None:
     """Reject options that do not fit JSON values."""
-    if form.lower() in JSON_FORMATS and options.separator is not None:
+    if form.lower() in (*JSON_FORMATS, "file") and options.separator is not None:
         raise click.UsageError(f"-K does not apply to -f {form}: pass --key-field NAME")
-    if form.lower() in JSON_FORMATS and options.keep_partitions:
+    if form.lower() in (*JSON_FORMATS, "file") and options.keep_partitions:
         raise click.UsageError("--keep-partitions needs -f json")
     if form.lower() in VALUE_FORMATS and options.keep_partitions:
         # Only a warning, because earlier releases accepted it with lines.
@@ -245,6 +270,15 @@ def _check_csv(form: str, csv: CsvOptions, options: ProduceOptions, *, raw: bool
         raise click.UsageError(f"{'--raw' if raw else '--keep-partitions'} does not apply to CSV")
 
 
+def _warn_of_csv_files(files: Sequence[str]) -> None:
+    """Only warn, because earlier releases sent such files as lines."""
+    if (name := next(filter(_CSV_NAME.search, files), None)) is not None:
+        say(
+            f"warning: {name} is sent line by line, so a header becomes a record too; -f csv sends each row as a JSON "
+            "object, and -f lines omits this warning"
+        )
+
+
 def _options(*, key: str | None, key_separator: str | None, headers: Sequence[str], **rest: Any) -> ProduceOptions:
     separator = None if key_separator is None else read_separator(key_separator)
     if key is not None and separator is not None:
@@ -270,12 +304,13 @@ def _header(text: str) -> tuple[str, bytes]:
 
 async def _produce(
     connection: Connection,
-    source: Input,
+    source: "Input",
     reading: _InputFormat,
     arguments: dict[str, Any],
     options: ProduceOptions,
 ) -> None:
-    progress = Progress("sent", total=source.size(), shown=not source.typed)
+    is_read_first = reading.csv is not None and reading.csv.infer_types
+    progress = Progress("sent", total=None if is_read_first else source.size(), shown=not source.typed)
     sending: _InputSender | None = None
     try:
         async with connection.producer(batch_size=BATCH_BYTES, **arguments) as producer:
@@ -305,7 +340,7 @@ class _InputSender:
     def __init__(
         self,
         producer: "Producer",
-        source: Input,
+        source: "Input",
         options: ProduceOptions,
         progress: Progress,
         placement: "Placement | None",
@@ -322,6 +357,7 @@ class _InputSender:
         self._deliveries = InputDeliveries()
         self._progress = progress
         self._placement = placement
+        self._bytes_counted = 0
         self._began = asyncio.get_running_loop().time()
 
     async def run(self, reading: _InputFormat, schemas: Schemas | None) -> None:
@@ -350,9 +386,11 @@ class _InputSender:
         await self._deliveries.wait()
 
     async def _send_csv(self, csv: CsvOptions, schemas: Schemas) -> None:
+        from ottla.cli.records.csv.inference import typed_csv_records
         from ottla.cli.records.csv.records import csv_records
 
-        async for name, records, size in csv_records(self._source, csv, self._options, schemas):
+        read = typed_csv_records if csv.infer_types else csv_records
+        async for name, records, size in read(self._source, csv, self._options, schemas):
             before = self.records
             await self._send_records(f"{name}, line", records)
             self._advance(self.records - before, size)
@@ -380,7 +418,8 @@ class _InputSender:
             self._advance(self.records - before, chunk.size)
 
     def _advance(self, records: int, size: int) -> None:
-        self._progress.add(records, size, size)
+        self._progress.add(records, size, self._source.bytes_read - self._bytes_counted)
+        self._bytes_counted = self._source.bytes_read
         self._deliveries.check()
 
     def outcome(self) -> str:
@@ -456,7 +495,7 @@ class _InputSender:
                 await asyncio.sleep(ahead)
 
 
-def _stop_on_interrupt(source: Input, limit: "asyncio.Timeout") -> None:
+def _stop_on_interrupt(source: "Input", limit: "asyncio.Timeout") -> None:
     """Make Ctrl-C end the input and start the timeout for the rest. A second Ctrl-C ends the command at once."""
     import asyncio
     import signal

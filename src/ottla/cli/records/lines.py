@@ -5,19 +5,12 @@ ends a line, and every other byte belongs to a record. Text without a mark is ne
 """
 
 import codecs
-import os
-import stat
-import sys
-from collections.abc import AsyncIterator, Callable, Iterator, Sequence
-from itertools import chain
-from typing import TYPE_CHECKING, Final, NamedTuple, Protocol
+from collections.abc import Iterator
+from typing import Final, NamedTuple, Protocol
 
 from ottla.cli.options import Failure
 from ottla.cli.output.printing import say
 from ottla.formats.csv.encodings import is_unmarked_utf16
-
-if TYPE_CHECKING:
-    import asyncio
 
 CHUNK_BYTES: Final = 1 << 20
 LINE_BYTES_MAX: Final = 64 * 1024 * 1024
@@ -94,102 +87,28 @@ class LineSplitter:
             yield Chunk([last], 0, self._source, self._count)
 
 
-class Input:
-    """Reads files one after the other, or stdin if there are none, until their end or ``stop``."""
+class FileSplitter:
+    """One record for the whole file."""
 
-    def __init__(self, paths: Sequence[str], *, raw: bool = False) -> None:
-        self._paths = paths or (STDIN,)
-        self._raw = raw
-        self._readable: asyncio.Event | None = None
-        self.stopped = False
+    def __init__(self, source: str) -> None:
+        self._source = source
+        self._content = bytearray()
 
-    @property
-    def typed(self) -> bool:
-        """True if the input is typed on a terminal."""
-        return STDIN in self._paths and sys.stdin.isatty()
+    def feed(self, data: bytes) -> Iterator[Chunk]:
+        self._content += data
+        if len(self._content) > LINE_BYTES_MAX:
+            raise Failure(f"{file_name(self._source)} is longer than {LINE_BYTES_MAX:,} bytes, the limit of one record")
+        return iter(())
 
-    def size(self) -> int | None:
-        """The size of the input if it consists of regular files, else ``None``."""
-        status = [os.fstat(sys.stdin.fileno()) if path == STDIN else os.stat(path) for path in self._paths]
-        return sum(file.st_size for file in status) if all(stat.S_ISREG(file.st_mode) for file in status) else None
-
-    def stop(self) -> None:
-        """End the input here, without a last line that is incomplete."""
-        self.stopped = True
-        if self._readable is not None:
-            self._readable.set()
-
-    async def chunks(self, new_splitter: Callable[[str], Splitter] | None = None) -> AsyncIterator[Chunk]:
-        """Yield all records in order. Raises ``Failure`` for a file that cannot be read.
-
-        ``new_splitter`` gets the ``Chunk.source`` of each file. Without it, the records are lines.
-        """
-        for path, descriptor in self._opened():
-            source = "" if path == STDIN else f"{path}, "
-            splitter = LineSplitter(source, raw=self._raw) if new_splitter is None else new_splitter(source)
-            async for chunk in self._split(descriptor, source, splitter):
-                yield chunk
-
-    async def files(self) -> AsyncIterator[tuple[str, AsyncIterator[bytes]]]:
-        """Yield the name of each file, and its bytes in the pieces in which they arrive."""
-        for path, descriptor in self._opened():
-            yield "stdin" if path == STDIN else path, self._pieces(descriptor)
-
-    def _opened(self) -> Iterator[tuple[str, int]]:
-        for path in self._paths:
-            if path == STDIN:
-                yield path, sys.stdin.fileno()
-                continue
-            with open(path, "rb", buffering=0) as file:
-                yield path, file.fileno()
-
-    async def _split(self, descriptor: int, source: str, splitter: Splitter) -> AsyncIterator[Chunk]:
-        text = None if self._raw else _Text(source)
-        size = 0
-        async for piece in self._pieces(descriptor):
-            size += len(piece)
-            for chunk in splitter.feed(piece if text is None else text.feed(piece)):
-                yield chunk._replace(size=size)
-                size = 0
-        if self.stopped:
-            return
-        for chunk in chain(splitter.feed(b"" if text is None else text.end()), splitter.end()):
-            yield chunk._replace(size=size)
-            size = 0
-
-    async def _pieces(self, descriptor: int) -> AsyncIterator[bytes]:
-        """Yield the parts of a file. The event loop waits for pipes and terminals, so that Ctrl-C works meanwhile."""
-        import asyncio
-
-        kind = os.fstat(descriptor).st_mode
-        waits = stat.S_ISFIFO(kind) or stat.S_ISSOCK(kind) or os.isatty(descriptor)
-        while True:
-            if waits:
-                await self._wait_readable(descriptor)
-            if self.stopped or not (piece := os.read(descriptor, CHUNK_BYTES)):
-                return
-            yield piece
-            await asyncio.sleep(0)
-
-    async def _wait_readable(self, descriptor: int) -> None:
-        """Wait until a read would not block, or for ``stop``."""
-        import asyncio
-
-        loop = asyncio.get_running_loop()
-        # Create an event for each wait, because the loop may report the bytes of the last read again.
-        self._readable = asyncio.Event()
-        loop.add_reader(descriptor, self._readable.set)
-        try:
-            await self._readable.wait()
-        finally:
-            loop.remove_reader(descriptor)
+    def end(self) -> Iterator[Chunk]:
+        yield Chunk([bytes(self._content)], 0, self._source, 0, "record")
 
 
-class _Text:
+class TextFilter:
     """Removes the byte-order mark of a text, and decodes the text if the mark is that of UTF-16."""
 
     def __init__(self, source: str) -> None:
-        self._name = _name(source)
+        self._name = file_name(source)
         self._start: bytes | None = b""
         """The first bytes, while they can still be a part of a mark."""
         self._decoder: codecs.IncrementalDecoder | None = None
@@ -233,10 +152,11 @@ class _Text:
 def _warn_of_old_line_ends(text: bytes, source: str) -> None:
     if b"\r" in text[:-1]:
         say(
-            f"note: {_name(source)} has CR, but no LF: it is sent as one record. If CR is its line ending, "
+            f"note: {file_name(source)} has CR, but no LF: it is sent as one record. If CR is its line ending, "
             "convert it with `tr '\\r' '\\n'`; otherwise --raw suppresses this note."
         )
 
 
-def _name(source: str) -> str:
+def file_name(source: str) -> str:
+    """Return the name in a ``Chunk.source``."""
     return source.removesuffix(", ") or "stdin"

@@ -14,7 +14,7 @@ from ottla.cli.records.ndjson import Header, NotARecord, decode_line
 
 FIX_LINE: Final = "correct the input and rerun, without any acknowledged records; see `ottla produce --help`."
 JSON_FORMATS: Final = ("document", "array")
-VALUE_FORMATS: Final = ("auto", "lines", *JSON_FORMATS)
+VALUE_FORMATS: Final = ("auto", "lines", "file", *JSON_FORMATS)
 """The formats that differ only in how the input is split."""
 PLAIN_JSON: Final = "-f json reads the output of `consume -f json`; to send JSON lines unchanged, omit -f."
 

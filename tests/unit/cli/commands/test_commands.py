@@ -1,5 +1,6 @@
 """The command as people run it: processes, pipes, signals, exit codes."""
 
+import gzip
 import json
 import os
 import pty
@@ -284,3 +285,27 @@ def test_help_loads_no_command() -> None:
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=True)
     assert "Exit codes" in done.stdout
     assert set(done.stderr.split()) == {"ottla", "ottla._compiled_sources", "ottla.cli", "ottla.cli.main"}
+
+
+def test_a_truncated_stream_says_what_was_sent(ottla: Run, kafka: KafkaBroker) -> None:
+    topic = kafka.topic("cli")
+    lines = b"".join(b"%d\n" % (number * 7919) for number in range(2000))
+    errors = ottla("produce", topic, stdin=gzip.compress(lines)[:3000], code=1).stderr.decode()
+    sent = ottla("consume", topic, "-e").stdout
+    count = len(sent.splitlines())
+    assert count
+    assert lines.startswith(sent)
+    assert f"{count:,} of {count:,} records were acknowledged" in errors
+    assert "stdin is compressed with gzip, but is truncated" in errors
+
+
+def test_a_csv_file_as_typed_rows_as_lines_and_as_one_record(ottla: Run, kafka: KafkaBroker, tmp_path: Path) -> None:
+    topic, file = kafka.topic("cli"), tmp_path / "birds.csv.gz"
+    file.write_bytes(gzip.compress(b"mass,ring\n3750,007\n"))
+    assert not ottla("produce", topic, "-f", "csv", "--infer-types", str(file)).stderr
+    assert b"a header becomes a record too; -f csv" in ottla("produce", topic, str(file)).stderr
+    assert not ottla("produce", topic, "-f", "file", str(file)).stderr
+    values = [b'{"mass":3750,"ring":"007"}', b"mass,ring", b"3750,007", file.read_bytes()]
+    printed = ottla("consume", topic, "-e", "-f", "%v{hex}\\n").stdout.decode()
+    assert list(map(bytes.fromhex, printed.split())) == values
+    assert b"--infer-types needs -f csv" in ottla("produce", topic, "--infer-types", code=2).stderr

@@ -12,7 +12,8 @@ from pathlib import Path
 import pytest
 
 from ottla.cli.options import Failure
-from ottla.cli.records.lines import Chunk, Input
+from ottla.cli.records.files.reading import Input
+from ottla.cli.records.lines import Chunk
 
 TEXT = "ann,Käse\nbob,tea and rice\n"
 LINES = [line.encode() for line in TEXT.splitlines()]

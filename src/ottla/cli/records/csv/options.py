@@ -26,12 +26,19 @@ class CsvOptions(CsvFormat, frozen=True, kw_only=True):
 
     key_column: str | None = None
     drop_column: tuple[str, ...] | None = None
+    infer_types: bool | None = None
 
 
 def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
     """Add an option for each field of ``CsvOptions``."""
     options = [
         click.option("--key-column", metavar="NAME", help="CSV: the column to use as the key."),
+        click.option(
+            "--infer-types",
+            is_flag=True,
+            callback=lambda _context, _parameter, given: given or None,
+            help="CSV: send numbers, booleans, dates and nulls instead of strings. Reads all input first.",
+        ),
         delimiter_option,
         click.option(
             "--columns",
@@ -48,10 +55,8 @@ def csv_options(command: Callable[..., Any]) -> Callable[..., Any]:
         ),
         skip_lines_option,
         encoding_option,
-        click.option("--decimal-mark", type=click.Choice([".", ","]), help="CSV with a schema: how to read 1,234."),
-        click.option(
-            "--date-order", type=click.Choice(["dmy", "mdy"]), help="CSV with a schema: how to read 01/02/2026."
-        ),
+        click.option("--decimal-mark", type=click.Choice([".", ","]), help="CSV with types: how to read 1,234."),
+        click.option("--date-order", type=click.Choice(["dmy", "mdy"]), help="CSV with types: how to read 01/02/2026."),
     ]
     for option in reversed(options):
         command = option(command)

@@ -10,7 +10,7 @@ from ottla.cli.options import Failure
 from ottla.cli.output.printing import say
 from ottla.cli.records.csv.options import CsvOptions
 from ottla.cli.records.encodings import COMMAND_LINE
-from ottla.cli.records.lines import Input
+from ottla.cli.records.files.reading import Input
 from ottla.cli.records.parsers import FIX_LINE, Parsed, ProduceOptions
 from ottla.cli.records.schema_values import Schemas
 from ottla.formats.csv.cells import OMITTED, CellReader
@@ -45,7 +45,7 @@ class CsvFile:
     """Reads the records of one file."""
 
     def __init__(self, name: str, csv: CsvOptions, options: ProduceOptions, schemas: Schemas) -> None:
-        self._name = name
+        self.name = name
         self._csv = csv
         self._options = options
         self._schemas = schemas
@@ -54,21 +54,46 @@ class CsvFile:
         self._rows = RowReader(name, csv, fields if csv.key_column is None else [*fields, csv.key_column], COMMAND_LINE)
         self._table: _Table | None = None
 
+    @property
+    def delimiter(self) -> str:
+        """The delimiter, which is known with the first row."""
+        assert self._rows.layout is not None
+        return self._rows.layout.delimiter
+
+    @property
+    def value_columns(self) -> dict[str, int]:
+        """The index of each field's column, which is known with the first row."""
+        assert self._table is not None
+        return {name: index for name, (index, _) in self._table.value_columns.items()}
+
+    def convert_with(self, converters: Mapping[str, Convert]) -> None:
+        """Replace the conversion of each field of the value."""
+        assert self._table is not None
+        self._table.value_columns = {name: (index, converters[name]) for name, index in self.value_columns.items()}
+
     def feed(self, piece: bytes, *, final: bool = False) -> dict[int, Parsed]:
         """Return the records that ``piece`` completes, by line. Raises ``Failure`` that names line and column."""
+        return self.records(self.rows(piece, final=final))
+
+    def rows(self, piece: bytes, *, final: bool = False) -> dict[int, list[str]]:
+        """Return the cells of the rows that ``piece`` completes, by line, without headers. Raises ``Failure``."""
         rows = self._rows.feed(self._decoder.decode(piece, final=final), final=final)
         for row in rows:
             if row.fault is not None:
-                raise Failure(f"{self._name}, line {row.line}: {row.fault}", QUOTING)
+                raise Failure(f"{self.name}, line {row.line}: {row.fault}", QUOTING)
         if self._table is None and rows:
             self._table = self._begin(rows.pop(0) if self._csv.columns is None else Row(0, list(self._csv.columns)))
         table = self._table
-        return {row.line: self._record(table, row) for row in rows if not table.is_header(row.cells)} if table else {}
+        return {row.line: self._cells(table, row) for row in rows if not table.is_header(row.cells)} if table else {}
+
+    def records(self, rows: Mapping[int, Sequence[str]]) -> dict[int, Parsed]:
+        """Return the records of some ``rows``. Raises ``Failure``."""
+        table = self._table
+        return {line: self._record(table, line, cells) for line, cells in rows.items()} if table else {}
 
     def _begin(self, header: Row) -> "_Table":
-        assert self._rows.layout is not None
-        place = f"{self._name}, line {header.line}" if header.line else "--columns"
-        cells = CellReader(self._csv, self._rows.layout.delimiter, COMMAND_LINE)
+        place = f"{self.name}, line {header.line}" if header.line else "--columns"
+        cells = CellReader(self._csv, self.delimiter, COMMAND_LINE)
         try:
             table = _Table(header.cells, self._csv, self._options, self._schemas.types, cells)
         except ValueError as error:
@@ -79,19 +104,21 @@ class CsvFile:
             )
         return table
 
-    def _record(self, table: "_Table", row: Row) -> Parsed:
-        options = self._options
+    def _cells(self, table: "_Table", row: Row) -> list[str]:
         try:
-            cells = table.checked(row.cells)
+            return table.checked(row.cells)
         except ValueError as error:
             raise Failure(
-                f"{self._name}, line {row.line}: {error}", f"quote cells that contain the delimiter. {_FIX_HEADER}"
+                f"{self.name}, line {row.line}: {error}", f"quote cells that contain the delimiter. {_FIX_HEADER}"
             ) from None
+
+    def _record(self, table: "_Table", line: int, cells: Sequence[str]) -> Parsed:
+        options = self._options
         try:
             record = table.key(cells), table.value(cells), options.headers, options.partition, options.timestamp_ms
             return self._schemas.encode(record)
         except ValueError as error:
-            raise Failure(f"{self._name}, line {row.line}: {error}", FIX_LINE) from None
+            raise Failure(f"{self.name}, line {line}: {error}", FIX_LINE) from None
 
 
 class _Table:
@@ -118,7 +145,7 @@ class _Table:
         self._key_indexes = {index for index, _ in self._key_columns.values()}
         self._drops_unnamed = "" in self._names and "" in (csv.drop_column or ())
         dropped = [_column_named(name, indexes) for name in csv.drop_column or () if name or not self._drops_unnamed]
-        self._value_columns = self._find_value({name: index for name, index in indexes.items() if name not in dropped})
+        self.value_columns = self._find_value({name: index for name, index in indexes.items() if name not in dropped})
 
     def is_header(self, cells: Sequence[str]) -> bool:
         """Return True for a repetition of the header, as in files that were concatenated."""
@@ -148,10 +175,10 @@ class _Table:
     def value(self, cells: Sequence[str]) -> bytes | None:
         """Return a row's value as JSON."""
         if self._options.empty_is_null and not any(
-            cells[index] for index, _ in self._value_columns.values() if index not in self._key_indexes
+            cells[index] for index, _ in self.value_columns.values() if index not in self._key_indexes
         ):
             return None
-        return self._json(cells, self._value_columns, self._value_type)
+        return self._json(cells, self.value_columns, self._value_type)
 
     def _json(self, cells: Sequence[str], columns: Columns, data_type: DataType) -> bytes:
         values: dict[str, Any] = {}
