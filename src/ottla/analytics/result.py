@@ -5,7 +5,7 @@ from collections.abc import Callable, Iterator, Mapping
 from copy import copy
 from itertools import chain, islice
 from traceback import format_exception_only
-from typing import TYPE_CHECKING, Any, Self, TypeVar, Unpack, get_args
+from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, get_args
 
 import duckdb
 import pyarrow as pa
@@ -31,6 +31,8 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 Row = tuple[Any, ...]
+
+_BATCH_BYTES: Final = 16 * 1024 * 1024
 
 
 class Result:
@@ -227,7 +229,7 @@ class Result:
             yield from self._checked_pages()
             return
         output = self._submit("rows")
-        while rows := output.fetchmany(BATCH_ROWS):
+        while rows := output.fetchmany(self._batch_rows()):
             yield rows
         self._statement.verify()
 
@@ -258,7 +260,7 @@ class Result:
     def _batches(self, *, lossless: bool) -> Iterator[pa.RecordBatch]:
         """Yield at least one batch, so that an empty result has a schema."""
         self._session.database.execute(f"SET arrow_lossless_conversion = {lossless}")
-        reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader())
+        reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader(self._batch_rows()))
         names = [column.name for column in self.columns]
         is_renamed = self._statement.sql != self._statement.text
         is_empty = True
@@ -273,6 +275,11 @@ class Result:
                 [pa.nulls(0, kind) for kind in reader.schema.types], schema=reader.schema
             )
             yield empty.rename_columns(names) if is_renamed else empty
+
+    def _batch_rows(self) -> int:
+        """Return how many rows to take from DuckDB at once: fewer if the records are large."""
+        record_bytes = max((table.record_bytes for table in self._statement.tables.values()), default=1)
+        return max(1, min(BATCH_ROWS, _BATCH_BYTES // record_bytes))
 
     def _submit(self, form: Form) -> Output:
         if self._is_closed:

@@ -30,7 +30,7 @@ _MODULES: Final = {
         "client_options",
     ),
     "ottla.client._consumer.consumer": ("begin_ranges", "expire_metadata", "set_idle", "topic_id_of"),
-    "ottla.client._consumer.decode": ("Fetched", "iter_batches"),
+    "ottla.client._consumer.decode": ("Fetched", "iter_batches", "split_batch"),
     "ottla.client._consumer.ranges": ("RangeRead",),
     "ottla.client._consumer.skipped": ("reads_committed", "skipped_offsets", "take_skipped_ranges", "watch_fetches"),
     "ottla.client._dead_letters.letters": ("DeadLetterId",),
@@ -69,7 +69,7 @@ if TYPE_CHECKING:
         client_options,
     )
     from ottla.client._consumer.consumer import begin_ranges, expire_metadata, set_idle, topic_id_of
-    from ottla.client._consumer.decode import Fetched, iter_batches
+    from ottla.client._consumer.decode import Fetched, iter_batches, split_batch
     from ottla.client._consumer.ranges import RangeRead
     from ottla.client._consumer.skipped import reads_committed, skipped_offsets, take_skipped_ranges, watch_fetches
     from ottla.client._dead_letters.letters import DeadLetterId

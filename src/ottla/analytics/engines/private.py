@@ -57,7 +57,7 @@ class _Output:
     def fetchmany(self, count: int) -> list[tuple[Any, ...]]:
         return self._result.fetchmany(count)
 
-    def arrow_reader(self) -> pa.RecordBatchReader:
+    def arrow_reader(self, batch_rows: int = BATCH_ROWS) -> pa.RecordBatchReader:
         return self._result.arrow_reader()
 
     def store(self) -> Handle | None:

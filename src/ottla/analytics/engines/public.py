@@ -196,8 +196,8 @@ class _Output:
     def fetchmany(self, count: int) -> list[tuple[Any, ...]]:
         return self._database.fetchmany(count)
 
-    def arrow_reader(self) -> pa.RecordBatchReader:
-        return self._result.to_arrow_reader(BATCH_ROWS)
+    def arrow_reader(self, batch_rows: int = BATCH_ROWS) -> pa.RecordBatchReader:
+        return self._result.to_arrow_reader(batch_rows)
 
     def store(self) -> Handle | None:
         if not self.columns:

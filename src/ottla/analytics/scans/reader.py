@@ -8,6 +8,7 @@ decompressed in the thread that needs it.
 import asyncio
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import chain
 from typing import Final
 from zlib import crc32
 
@@ -25,7 +26,7 @@ from ottla.client import (
     TopicRecreatedError,
     UnknownTopicError,
 )
-from ottla.client._internal import Fetched, RangeRead, begin_ranges, iter_batches, topic_id_of
+from ottla.client._internal import Fetched, RangeRead, begin_ranges, iter_batches, split_batch, topic_id_of
 from ottla.formats.detection.sampling import SampleSize, read_sample
 from ottla.model import TopicPartition
 from ottla.records.batch import iter_headers
@@ -70,7 +71,7 @@ class Reader:
         chunk = []
         records = 0
         size = 0
-        for batch in self.batches():
+        for batch in chain.from_iterable(split_batch(whole, CHUNK_BYTES_MAX) for whole in self.batches()):
             chunk.append(batch)
             records += len(batch)
             size += len(batch.values.data)

@@ -31,6 +31,8 @@ class Table:
         """The names that the decoder was inferred with."""
         self.seen: dict[int, int] = {}
         """For each partition, the offset before which the decoder has seen all records."""
+        self.record_bytes = 1
+        """The average size of the records in the sample; at least 1."""
         self.widenings = 0
         """How often a record has needed wider columns, and restarted the statement."""
         self.readers: list[Reader] = []
@@ -113,8 +115,8 @@ def open_table(
     sampled = sum(map(len, sample))
     if sampled >= sum(map(len, snapshot.ranges.values())):
         table.record_all_seen()
-    record_bytes = sum(len(batch.values.data) for batch in sample) / max(sampled, 1)
-    is_small = table.unseen_records() <= min(_SMALL_RECORDS, _SMALL_BYTES / max(record_bytes, 1))
+    table.record_bytes = max(1, sum(len(batch.values.data) for batch in sample) // max(sampled, 1))
+    is_small = table.unseen_records() <= min(_SMALL_RECORDS, _SMALL_BYTES / table.record_bytes)
     if settings.infer_from_all or (is_small and table.decoder.is_schemaless):
         table.look_at_all(execution)
     return table

@@ -5,7 +5,7 @@ when they are used. A batch with a single record gets columns only when those ar
 """
 
 from array import array
-from bisect import bisect_left
+from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from struct import Struct as Packer
@@ -330,6 +330,20 @@ class RecordBatch(Sequence[ConsumerRecord]):
         """Return the batch without the records from ``offset`` on."""
         return self._with(_first(self._fields, bisect_left(self.offsets, offset)), offset, None)
 
+    def _split(self, bytes_max: int) -> "Iterator[RecordBatch]":
+        if len(self._body) <= bytes_max or self._one is not None or self._given is not None:
+            yield self
+            return
+        offsets, _, key_starts, *_ = self._fields
+        first = 0
+        while first < len(offsets):
+            stop = max(first + 1, bisect_right(key_starts, key_starts[first] + bytes_max) - 1)
+            body, fields = _copied(self._body, self._fields, first, stop)
+            part = RecordBatch((self.topic, self.partition), self._header, body, fields, self._make)
+            part.next_offset = offsets[stop] if stop < len(offsets) else self.next_offset
+            yield part
+            first = stop
+
     def through(self, change: Callable[[ConsumerRecord], ConsumerRecord]) -> "RecordBatch":
         """Return a batch whose records are passed through ``change`` when they are first used."""
         return self._with(self._columns, self.next_offset, lambda: list(map(change, self.records)), one=self._one)
@@ -458,6 +472,14 @@ def iter_batches(
             yield batch
 
 
+def split_batch(batch: RecordBatch, bytes_max: int) -> Iterator[RecordBatch]:
+    """Yield the records in batches of at most ``bytes_max``, or of one record. They do not keep the whole in memory.
+
+    A batch that is small on the wire can have up to ``DECOMPRESSED_BYTES_MAX``, and decoding makes several copies.
+    """
+    return batch._split(bytes_max)  # noqa: SLF001 - not for users
+
+
 def open_batch(
     fetched: Fetched,
     header: BatchHeader,
@@ -575,6 +597,27 @@ def _first(fields: Fields, count: int) -> Fields:
         value_starts[:count],
         value_sizes[:count],
         {index: where for index, where in headers.items() if index < count},
+    )
+
+
+def _copied(body: bytes | memoryview, fields: Fields, first: int, stop: int) -> tuple[bytes, Fields]:
+    """Return a body of their own for the records from ``first`` to before ``stop``, and their fields in it."""
+    offsets, times, key_starts, key_sizes, value_starts, value_sizes, headers = fields
+    start = key_starts[first]
+    last = stop - 1
+    end = headers[last][1] if last in headers else value_starts[last] + max(value_sizes[last], 0)
+    return bytes(body[start:end]), (
+        offsets[first:stop],
+        times[first:stop],
+        array(key_starts.typecode, [position - start for position in key_starts[first:stop]]),
+        key_sizes[first:stop],
+        array(value_starts.typecode, [position - start for position in value_starts[first:stop]]),
+        value_sizes[first:stop],
+        {
+            index - first: (headers[index][0] - start, headers[index][1] - start)
+            for index in range(first, stop)
+            if index in headers
+        },
     )
 
 

@@ -8,6 +8,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.client import Consumer, RecordBatch, TopicPartition
+from ottla.client._internal import split_batch
 
 PARTITIONS_MAX: Final = 50
 """Each needs several offsets: its last ones may be transaction markers or aborted records."""
@@ -47,16 +48,17 @@ async def _read(
     size_bytes = 0
     # Retention may delete the oldest records meanwhile, and the next ones are as good a sample.
     async with aclosing(consumer.read_ranges(ranges, skip_deleted=True)) as batches:
-        async for batch in batches:
-            wanted = count - taken[batch.partition]
-            if wanted <= 0:
-                continue
-            is_kept_whole = size.whole_batches or len(batch) <= wanted
-            sample.append(batch if is_kept_whole else batch.before(batch.offsets[wanted]))
-            taken[batch.partition] += len(batch)
-            size_bytes += len(batch.values.data)
-            if size_bytes >= size.size_bytes:
-                break
-            if len(batch) >= wanted:
-                consumer.pause(TopicPartition(batch.topic, batch.partition))
+        async for whole in batches:
+            for batch in split_batch(whole, size.size_bytes):
+                wanted = count - taken[batch.partition]
+                if wanted <= 0:
+                    break
+                is_kept_whole = size.whole_batches or len(batch) <= wanted
+                sample.append(batch if is_kept_whole else batch.before(batch.offsets[wanted]))
+                taken[batch.partition] += len(batch)
+                size_bytes += len(batch.values.data)
+                if size_bytes >= size.size_bytes:
+                    return sample
+                if len(batch) >= wanted:
+                    consumer.pause(TopicPartition(batch.topic, batch.partition))
     return sample
