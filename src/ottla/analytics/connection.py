@@ -31,7 +31,7 @@ from ottla.formats.registry.config import configured_url, split_config
 from ottla.formats.registry_client import RegistryClient
 from ottla.operations.positions import parse_time
 
-MEMORY_LIMIT: Final = "200MB"
+MEMORY_LIMIT_BYTES: Final = 200_000_000
 THREADS: Final = 2
 """Each of DuckDB's threads needs memory, and the scans, which take most of the time, share one interpreter."""
 _EPOCH_MS_DIGITS: Final = (12, 13)
@@ -95,7 +95,7 @@ def connect(
     session = Session(
         clients,
         tables,
-        memory_limit=MEMORY_LIMIT if memory_limit is None else memory_limit,
+        memory_limit=f"{MEMORY_LIMIT_BYTES}B" if memory_limit is None else memory_limit,
         threads=THREADS if threads is None else threads,
         sandboxed=sandboxed,
     )
@@ -120,7 +120,7 @@ class Connection:
         """Gets the warnings of a write. By default they are logged."""
         self._writing = Execution(session.cluster)
         """The execution of the current or last write, which can outlast the statement that it reads."""
-        self._files = CsvViews(session.catalog, csv)
+        self._files = CsvViews(session.catalog, csv, session.thread.outside_limit)
         # The garbage collector can run in one of the threads that closing waits for.
         self._finalizer = weakref.finalize(self, threading.Thread(target=session.close, daemon=True).start)
         self._finalizer.atexit = False
@@ -176,7 +176,10 @@ class Connection:
         return write(batches, sql_types, target, source_formats=formats, field_names=data.field_names)
 
     def interrupt(self) -> None:
-        """Make the current statement or write raise ``duckdb.InterruptException``."""
+        """Make the current statement or write raise ``duckdb.InterruptException``.
+
+        DuckDB does not react within one call of a function. The main thread then stops waiting for it; others do not.
+        """
         self._writing.is_cancelled = True
         self._session.interrupt()
 

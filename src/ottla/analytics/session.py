@@ -8,7 +8,6 @@ import atexit
 import os
 import threading
 from collections.abc import Callable
-from concurrent.futures import Future, wait
 from contextlib import ExitStack, suppress
 from shutil import rmtree
 from tempfile import mkdtemp
@@ -29,6 +28,7 @@ from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
 from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
+from ottla.analytics.statement_thread import StatementThread
 
 T = TypeVar("T")
 
@@ -42,7 +42,7 @@ class Session:
         self, clients: ClientSettings, tables: TableSettings, *, memory_limit: str, threads: int, sandboxed: bool
     ) -> None:
         with ExitStack() as resources:
-            directory = mkdtemp(prefix="ottla-query-")
+            self._directory = directory = mkdtemp(prefix="ottla-query-")
             resources.callback(rmtree, directory, ignore_errors=True)
             self.database = open_database(
                 memory_limit=memory_limit, threads=threads, spill_directory=directory, sandboxed=sandboxed
@@ -60,6 +60,7 @@ class Session:
         """Changes whenever a run ends."""
         self.has_unread_rows = False
         """Whether another run would cut off a result."""
+        self.thread = StatementThread(self._interrupt)
         self._lock = threading.Lock()
         self._is_closed = False
         self._process = os.getpid()
@@ -132,19 +133,32 @@ class Session:
 
     def finish(self, statement: Statement) -> None:
         """End the run of a statement, if it is the current one."""
+        if self.thread.is_abandoned:
+            return  # The run was interrupted, so it ends as soon as DuckDB returns.
         with self._lock:
             if self.catalog.statement is statement:
                 self._end_run()
 
     def interrupt(self) -> None:
-        self.catalog.statement.interrupt()
-        with suppress(duckdb.ConnectionException):
-            self.database.interrupt()
+        self.thread.interrupt()
 
     def close(self) -> None:
         if self._process != os.getpid():
             return
         self._is_closed = True
+        if self.thread.is_abandoned:
+            atexit.unregister(self.close)
+            rmtree(self._directory, ignore_errors=True)
+            threading.Thread(target=self._close, name="analytics close", daemon=True).start()
+        else:
+            self._close()
+
+    def _interrupt(self) -> None:
+        self.catalog.statement.interrupt()
+        with suppress(duckdb.ConnectionException):
+            self.database.interrupt()
+
+    def _close(self) -> None:
         while not self._lock.acquire(timeout=CANCEL_CHECK_SECONDS):
             self.interrupt()
         try:
@@ -215,32 +229,5 @@ class Session:
                 return action()
 
         if threading.current_thread() is threading.main_thread():
-            return _in_thread(locked, self.interrupt)
+            return self.thread.run(locked)
         return locked()
-
-
-def _in_thread(action: Callable[[], T], interrupt: Callable[[], None]) -> T:
-    """Run an action in a new thread. After Ctrl-C, call ``interrupt`` until the action has ended."""
-    future: Future[T] = Future()
-
-    def work() -> None:
-        if future.set_running_or_notify_cancel():
-            try:
-                future.set_result(action())
-            except BaseException as error:
-                future.set_exception(error)
-
-    try:
-        threading.Thread(target=work, name="analytics statement", daemon=True).start()
-        # With a timeout, because the signal may be delivered to another thread.
-        while not future.done():
-            wait([future], CANCEL_CHECK_SECONDS)
-    except BaseException:
-        future.cancel()
-        # Also if the action has just ended: its rows are lost, so its result must not continue.
-        interrupt()
-        while not future.done():
-            wait([future], CANCEL_CHECK_SECONDS)
-            interrupt()
-        raise
-    return future.result()

@@ -13,38 +13,53 @@ import sys
 import tempfile
 import threading
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Final, NoReturn
 
 CHECK_SECONDS: Final = 0.02
-GRACE_SECONDS: Final = 1.0
-"""How long a statement may take to react to an interrupt."""
+GRACE_CPU_SECONDS: Final = 1.0
+"""How much processor time a statement may use after an interrupt. Unlike real time, it does not depend on the load."""
+GRACE_SECONDS: Final = 10.0
+"""How long it may wait instead."""
 BLOCKED_CPU_SECONDS: Final = 10.0
 """How much processor time a child may use while its watchdog cannot get the GIL."""
 
 _MIB: Final = 1 << 20
-_OVERHEAD_BYTES: Final = 512 * _MIB
-"""For the interpreter, its libraries, fetched records and the rows on their way out."""
+_OVERHEAD_BYTES: Final = 384 * _MIB
+"""For fetched records, the rows on their way out, and libraries that are imported late."""
 
 
-def process_bytes_max(memory_limit_bytes: int) -> int:
-    """Return the resident memory that a process may have whose DuckDB has this limit.
+class MemoryCeiling:
+    """How much the resident memory of this process may grow from now on, if its DuckDB has a certain limit."""
 
-    DuckDB's allocator keeps freed memory for a while, so a statement within the limit can occupy more.
-    """
-    return memory_limit_bytes * 3 // 2 + _OVERHEAD_BYTES
+    def __init__(self, memory_limit_bytes: int) -> None:
+        self._limit_bytes = memory_limit_bytes
+        # DuckDB's allocator keeps freed memory for a while, so a statement within the limit can occupy more.
+        self._growth_bytes_max = memory_limit_bytes * 3 // 2 + _OVERHEAD_BYTES
+        self._start_bytes = resident_bytes()
+        self._is_suspended = False
 
+    @contextmanager
+    def suspended(self) -> Iterator[None]:
+        """Do not count the memory that a block takes, during it or afterwards."""
+        before = resident_bytes()
+        self._is_suspended = True
+        try:
+            yield
+        finally:
+            self._start_bytes += max(0, resident_bytes() - before)
+            self._is_suspended = False
 
-def memory_overrun(memory_limit_bytes: int) -> str | None:
-    """Return the message for the user if this process has more memory than ``process_bytes_max``."""
-    allowed = process_bytes_max(memory_limit_bytes)
-    if resident_bytes() <= allowed:
-        return None
-    return (
-        f"the statement was ended because its process used more than {allowed // _MIB} MiB, "
-        f"with a memory limit of {memory_limit_bytes // _MIB} MiB"
-    )
+    def overrun(self) -> str | None:
+        """Return the message for the user if the process has grown by more."""
+        if self._is_suspended or resident_bytes() - self._start_bytes <= self._growth_bytes_max:
+            return None
+        return (
+            f"the statement was ended because it used more than {self._growth_bytes_max // _MIB} MiB, "
+            f"with a memory limit of {self._limit_bytes // _MIB} MiB"
+        )
 
 
 def resident_bytes() -> int:
@@ -54,6 +69,17 @@ def resident_bytes() -> int:
     except OSError:
         unit = 1 if sys.platform == "darwin" else 1024
         return resource.getrusage(resource.RUSAGE_SELF).ru_maxrss * unit
+
+
+class GracePeriod:
+    """The time that a statement has to react to an interrupt, from now."""
+
+    def __init__(self) -> None:
+        self._cpu_deadline = time.process_time() + GRACE_CPU_SECONDS
+        self._deadline = time.monotonic() + GRACE_SECONDS
+
+    def is_over(self) -> bool:
+        return time.process_time() > self._cpu_deadline or time.monotonic() > self._deadline
 
 
 class Watchdog:
@@ -81,7 +107,7 @@ class Watchdog:
         parent.register(sys.stdin, select.POLLHUP)
         try:
             while not parent.poll(0):
-                # The kernel ends the process when this timer expires. Unlike real time, it is not affected by load.
+                # The kernel ends the process when this timer expires.
                 signal.setitimer(signal.ITIMER_PROF, BLOCKED_CPU_SECONDS)
                 check()
                 time.sleep(CHECK_SECONDS)

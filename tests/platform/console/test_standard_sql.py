@@ -112,7 +112,7 @@ def test_files_and_the_network_are_off(tab: ConsolePage, tmp_path: Path) -> None
 
 def test_memory_outside_duckdbs_accounting_is_limited(tab: ConsolePage) -> None:
     _, notices = answer(tab, HUGE_VALUE)
-    assert "its process used more than 896 MiB" in notices
+    assert "it used more than 768 MiB" in notices
 
 
 def test_time_is_limited(browser: Any, platform: dict[str, str], tmp_path: Path) -> None:

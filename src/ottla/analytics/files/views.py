@@ -4,7 +4,8 @@ As with topics, a file is read only when the binder asks for its columns, and no
 """
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractContextManager
 from os.path import expanduser, isfile
 from pathlib import Path
 from typing import Final
@@ -21,11 +22,15 @@ from ottla.analytics.scans.predicates import Condition
 
 _QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv)\1""", re.IGNORECASE)
 
+Reading = Callable[[], AbstractContextManager[None]]
+"""Surrounds the reading of a file. A file is held in memory, beside the memory limit."""
+
 
 class CsvViews:
     """The CSV files that the statements of a connection have named."""
 
-    def __init__(self, catalog: Catalog, settings: CsvSettings) -> None:
+    def __init__(self, catalog: Catalog, settings: CsvSettings, reading: Reading) -> None:
+        self._reading = reading
         self._catalog = catalog
         self._settings = settings
         self._handles: dict[str, Handle] = {}
@@ -44,7 +49,7 @@ class CsvViews:
         if path.lower() in map(str.lower, self._handles):
             raise AnalyticsError(f"the name of {path} differs from another file's only in case, which SQL ignores")
         engine = self._catalog.engine
-        handle = engine.register(path, _CsvSource(path, self._settings, self._catalog))
+        handle = engine.register(path, _CsvSource(path, self._settings, self._catalog, self._reading))
         engine.create_view(qualified(path, latest=False), f"FROM {handle.name}", handle)
         self._handles[path] = handle
 
@@ -54,7 +59,8 @@ class _CsvSource:
 
     has_positions = False
 
-    def __init__(self, path: str, settings: CsvSettings, catalog: Catalog) -> None:
+    def __init__(self, path: str, settings: CsvSettings, catalog: Catalog, reading: Reading) -> None:
+        self._reading = reading
         self._path = path
         self._settings = settings
         self._catalog = catalog
@@ -71,7 +77,8 @@ class _CsvSource:
             status = Path(self._path).expanduser().stat()
             version = (status.st_ino, status.st_size, status.st_ctime_ns)
             if version != self._version:
-                self._table = read_csv(self._path, self._settings, execution.check_cancelled)
+                with self._reading():
+                    self._table = read_csv(self._path, self._settings, execution.check_cancelled)
                 self._version = version
         exact = self._table.schema
         with_doubles = pa.schema(field.with_type(with_doubles_for(field.type, None)) for field in exact)

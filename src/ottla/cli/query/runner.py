@@ -1,15 +1,19 @@
 """Runs statements, and sends their rows to stdout, a file or a topic."""
 
+import os
 import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
+from typing import NoReturn
 
 import duckdb
 
 from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice
 from ottla.analytics.cells import UnprintableError
+from ottla.analytics.connection import MEMORY_LIMIT_BYTES
 from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.watchdog import MemoryCeiling
 from ottla.cli.calls.schemas import failure_of
 from ottla.cli.options import Failure
 from ottla.cli.output.pipe import stdout_is_pipe
@@ -37,12 +41,35 @@ class Runner:
     def __init__(self, connection: Connection, options: QueryOptions) -> None:
         self.connection = connection
         self._options = options
+        self._thread = connection._session.thread  # noqa: SLF001 - only the owner of the process may use it
+        self._thread.ceiling = MemoryCeiling(options.memory_bytes() or MEMORY_LIMIT_BYTES)
 
     def run(self, statements: Sequence[Statement]) -> None:
         """Run statements up to the first error. Only the rows of the last one go to a file or a topic."""
         for statement in statements:
-            with explained(statement.place):
-                self._run(statement.text, is_last=statement is statements[-1])
+            try:
+                with explained(statement.place):
+                    self._run(statement.text, is_last=statement is statements[-1])
+            except BaseException as error:
+                if self._thread.is_abandoned:
+                    self._exit(error)
+                raise
+
+    def _exit(self, error: BaseException) -> NoReturn:
+        """End a statement that DuckDB does not end, with the process. Its file and its transaction are already gone."""
+        status = 1
+        try:
+            self.connection.close()
+            if isinstance(error, BrokenPipeError):
+                status = 141
+            elif isinstance(error, Failure):
+                say(f"error: {error.message}\nfix: {error.fix}" if error.fix else f"error: {error.message}")
+            else:
+                status = 130
+                say("DuckDB does not react to the interrupt, so the command ends")
+            sys.stdout.flush()
+        finally:
+            os._exit(status)
 
     def _run(self, text: str, *, is_last: bool) -> None:
         options = self._options

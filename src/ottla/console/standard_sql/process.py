@@ -12,9 +12,9 @@ from typing import Final, NoReturn
 import duckdb
 import msgspec
 
-from ottla.analytics import AnalyticsError, Result, connect
+from ottla.analytics import AnalyticsError, Result, advice, connect
 from ottla.analytics.cells import UnprintableError, cells_of
-from ottla.analytics.watchdog import Watchdog, memory_overrun
+from ottla.analytics.watchdog import MemoryCeiling, Watchdog
 from ottla.client import AuthorizationError, KafkaError
 from ottla.console.settings import QUERY_MEMORY
 from ottla.console.standard_sql.messages import RESULT_BYTES_MAX, ROWS_MAX, Answer, Failure, Request
@@ -31,6 +31,7 @@ def main() -> None:
     # What a library prints must not become a part of the reply.
     output = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+    ceiling = MemoryCeiling(request.memory_bytes_max)
     replying = threading.Lock()
 
     def reply(message: Answer | Failure) -> NoReturn:
@@ -42,7 +43,7 @@ def main() -> None:
                 watchdog.exit()
 
     def check_memory() -> None:
-        if (overrun := memory_overrun(request.memory_bytes_max)) and not replying.locked():
+        if (overrun := ceiling.overrun()) and not replying.locked():
             reply(Failure(status=400, message=f"{overrun} ({QUERY_MEMORY})"))
 
     watchdog.start(check_memory)
@@ -82,8 +83,8 @@ def _encoded_rows(result: Result) -> Iterator[bytes]:
     for batch in result.batches():
         types = [column.type for column in result.columns]
         for start in range(0, len(batch), _PAGE_ROWS):
-            page = batch.slice(start, _PAGE_ROWS)
-            yield from map(msgspec.json.encode, zip(*map(cells_of, page.columns, types), strict=True))
+            columns = batch.slice(start, _PAGE_ROWS).columns
+            yield from map(msgspec.json.encode, zip(*map(cells_of, columns, types), strict=True))
 
 
 def _failure(error: Exception) -> Failure:
@@ -93,6 +94,8 @@ def _failure(error: Exception) -> Failure:
         message = f"{message.splitlines()[0]} ({QUERY_MEMORY})"
     elif isinstance(error, UnprintableError):
         message = f"{message}: {error.FIX}"
+    elif (with_options := advice.for_command_line(message)) != message:
+        message = f"{with_options}\nThe console has no such option: run the statement with `ottla query`."
     is_refused = isinstance(error, AuthorizationError) or (
         isinstance(error, RegistryClientError) and error.status == 403
     )
