@@ -110,10 +110,15 @@ class RegistryClient:
         settings = config or {}
         if "bootstrap.servers" in settings:
             settings, _ = split_config(settings)
+        self._arguments = (url, dict(settings))
         self._rest = RestService(registry_config(settings, url))
         self._schemas: dict[SchemaKey, RegisteredSchema] = {}
         self._versions: dict[tuple[Any, ...], RegisteredVersion] = {}
         self._ids: dict[tuple[Any, ...], int] = {}
+
+    def __reduce__(self) -> tuple[Any, ...]:
+        """Return the settings, from which another process gets a client of its own."""
+        return type(self), self._arguments
 
     @classmethod
     def from_config(cls, config: Mapping[str, Any]) -> Self:

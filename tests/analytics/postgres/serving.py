@@ -8,6 +8,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from datetime import UTC, date, datetime, time
 from decimal import Decimal
+from functools import partial
 
 import pytest
 
@@ -78,10 +79,14 @@ class Served:
 
 
 @contextmanager
-def serving(bootstrap, registry, *, bad_records="error", password=PASSWORD, **settings):
+def serving(bootstrap, registry, *, bad_records="error", password=PASSWORD, in_processes=False, **settings):
+    """Sessions are threads unless `in_processes`: they start faster, and tests can patch them."""
+
     def open_connection(memory_limit):
         return connect(bootstrap, registry=registry, sandboxed=True, bad_records=bad_records, memory_limit=memory_limit)
 
+    if in_processes:
+        open_connection = partial(connect, bootstrap, registry=registry, sandboxed=True, bad_records=bad_records)
     with Gateway(open_connection, GatewaySettings(password=password, port=0, **settings)) as gateway:
         assert gateway.address[0] == "127.0.0.1"
         yield Served(gateway.address[1])

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 
 from ottla.analytics.postgres.channel import Disconnected
 from ottla.analytics.postgres.errors import PostgresError, SqlState
+from ottla.analytics.watchdog import GracePeriod
 
 
 class Cancellation:
@@ -21,6 +22,7 @@ class Cancellation:
         self._remaining_s = 0.0
         self._started = 0.0
         self._reason = ""
+        self._grace: GracePeriod | None = None
 
     def next_statement(self, timeout_ms: int) -> None:
         with self._lock:
@@ -45,17 +47,19 @@ class Cancellation:
         finally:
             with self._lock:
                 self._interrupt = None
+                self._grace = None
                 self._remaining_s -= time.monotonic() - self._started
 
     def check(self) -> None:
         """Raise ``PostgresError`` if the statement is cancelled. For loops outside DuckDB."""
         if self._reason:
-            raise PostgresError(SqlState.QUERY_CANCELED, f"canceling statement due to {self._reason}")
+            raise self._error()
 
     def cancel(self, reason: str) -> None:
         with self._lock:
             if self._interrupt is not None:
                 self._reason = self._reason or reason
+                self._grace = self._grace or GracePeriod()
                 self._interrupt()
 
     def enforce(self) -> None:
@@ -63,3 +67,17 @@ class Cancellation:
         with self._lock:
             if self._reason or time.monotonic() - self._started > self._remaining_s:
                 self.cancel("statement timeout")
+
+    def ignored(self) -> PostgresError | None:
+        """Return the error of a cancelled statement that still runs after its grace period."""
+        with self._lock:
+            return self._error() if self._grace is not None and self._grace.is_over() else None
+
+    @contextmanager
+    def frozen(self) -> Iterator[bool]:
+        """Keep the session from beginning or ending a message. Yield True if it is within one."""
+        with self._lock:
+            yield self._interrupt is not None
+
+    def _error(self) -> PostgresError:
+        return PostgresError(SqlState.QUERY_CANCELED, f"canceling statement due to {self._reason}")

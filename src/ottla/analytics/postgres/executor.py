@@ -38,6 +38,7 @@ class Executor:
         self._topics = Topics(connection, variables, self.namespace.free_bytes)
         self._catalog = Catalog(self._topics, variables, cancellation, process_id)
         self._last_described: dict[str, list[Field]] = {}
+        self.backends: list[Backend] = [self._topics, self._catalog]
 
     def prepare(self, tokens: list[Token], oids: Sequence[int] = ()) -> Prepared:
         if not tokens:

@@ -1,7 +1,8 @@
 """The listener and its threads.
 
 DuckDB's calls block, so each connection has a thread. One more thread accepts connections and watches them: it ends
-logins and statements that are overdue, and the statements of clients that have disconnected.
+logins and statements that are overdue, and the statements of clients that have disconnected. After the login, a
+connection's thread passes it to one of the ``processes``, unless ``connect`` works only in this one.
 """
 
 import hmac
@@ -12,7 +13,7 @@ import socket
 import threading
 import time
 from collections.abc import Iterator
-from contextlib import closing, contextmanager, suppress
+from contextlib import closing, contextmanager
 from typing import Final, Protocol, Self
 
 from ottla.analytics.connection import Connection
@@ -21,9 +22,11 @@ from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.postgres import messages
 from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.channel import Channel, Disconnected
-from ottla.analytics.postgres.errors import FatalError, SqlState, for_client
+from ottla.analytics.postgres.errors import FatalError, SqlState
 from ottla.analytics.postgres.executor import Executor
 from ottla.analytics.postgres.login import Authenticator, CancelRequest, read_request
+from ottla.analytics.postgres.processes.parent import Child, SessionProcesses
+from ottla.analytics.postgres.processes.state import SessionState, Setup, pickled_connect
 from ottla.analytics.postgres.session import Session
 from ottla.analytics.postgres.settings import DATABASE, HOST, GatewaySettings
 from ottla.analytics.postgres.variables import Variables
@@ -52,6 +55,21 @@ class _Client:
         self.key = process_id.to_bytes(4) + secrets.token_bytes(4)
         self.cancellation = Cancellation()
         self.login_deadline: float | None = time.monotonic() + settings.login_timeout_ms / 1000
+        self.child: Child | None = None
+
+    def attach(self, child: Child) -> None:
+        self.child = child
+
+    def cancel(self) -> None:
+        self.cancellation.cancel("user request")
+        if self.child is not None:
+            self.child.cancel()
+
+    def end(self) -> None:
+        self.channel.shut_down()
+        self.cancellation.cancel("the end of the gateway")
+        if self.child is not None:
+            self.child.kill()
 
     def watch(self) -> None:
         deadline = self.login_deadline
@@ -70,6 +88,9 @@ class Gateway:
         with Gateway(partial(connect, "localhost:9092", sandboxed=True), GatewaySettings(password=secret)) as gateway:
             gateway.serve_forever()
 
+    If ``connect`` is such a ``partial``, with data as its arguments, each session has a process, and the limits hold
+    for every statement. Any other function runs in this process, where a statement ends only if DuckDB reacts.
+
     Raises ``AnalyticsError`` with DuckDB 1.5.
     Entering raises ``ValueError`` if the connections are not sandboxed, and ``OSError`` if the port is in use.
     """
@@ -85,6 +106,7 @@ class Gateway:
         self._process_ids = itertools.count(1)
         self._clients: set[_Client] = set()
         self._clients_lock = threading.Lock()
+        self._processes: SessionProcesses | None = None
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._listen, name="ottla-gateway", daemon=True)
 
@@ -94,6 +116,11 @@ class Gateway:
         self._listener = socket.create_server((HOST, self._settings.port))
         self._listener.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
         self._listener.settimeout(_WATCH_INTERVAL_S)
+        try:
+            self._processes = self._start_processes()
+        except OSError:
+            self._listener.close()
+            raise
         self._thread.start()
         return self
 
@@ -104,9 +131,10 @@ class Gateway:
         while self._clients:
             with self._clients_lock:
                 for client in self._clients:
-                    client.channel.shut_down()
-                    client.cancellation.cancel("the end of the gateway")
+                    client.end()
             time.sleep(_WATCH_INTERVAL_S)
+        if self._processes is not None:
+            self._processes.close()
 
     @property
     def address(self) -> tuple[str, int]:
@@ -119,6 +147,22 @@ class Gateway:
         # Python handles a signal that another thread has received only when this one wakes up.
         while not self._stopping.wait(0.5):
             pass
+
+    def _start_processes(self) -> SessionProcesses | None:
+        connect = pickled_connect(self._connect)
+        if connect is None:
+            _log.warning(
+                "the gateway's sessions run in this process, where some statements can exceed the limits of time and "
+                "memory: pass functools.partial(ottla.analytics.connect, ...) without callbacks or TLS contexts"
+            )
+            return None
+        setup = Setup(
+            connect=connect,
+            query_bytes_max=self._settings.query_bytes_max,
+            message_bytes_max=self._settings.message_bytes_max,
+            send_timeout_ms=self._settings.statement_timeout_ms,
+        )
+        return SessionProcesses(setup)
 
     def _listen(self) -> None:
         while not self._stopping.is_set():
@@ -150,9 +194,7 @@ class Gateway:
         except Disconnected:
             pass
         except Exception as error:
-            with suppress(Disconnected):
-                client.channel.send(messages.report("FATAL", for_client(error)))
-                client.channel.flush()
+            client.channel.end_with(error)
         finally:
             with self._clients_lock:
                 client.channel.close()
@@ -169,17 +211,28 @@ class Gateway:
         if request.database not in (DATABASE, request.user):
             message = f'database "{request.database}" does not exist: the only one is "{DATABASE}"'
             raise FatalError(SqlState.INVALID_CATALOG_NAME, message)
-        with self._slot(), self._sandbox() as connection:
+        with self._slot():
             variables = Variables(self._settings, request.variables)
-            with closing(Executor(connection, variables, client.cancellation, client.process_id)) as executor:
-                client.channel.send(messages.backend_key_data(client.key))
-                Session(client.channel, executor, client.cancellation).run(self._settings.message_bytes_max)
+            if self._processes is None:
+                self._run_session(client, variables)
+            else:
+                buffers = client.channel.take_buffers()
+                state = SessionState(process_id=client.process_id, key=client.key, variables=variables, buffers=buffers)
+                self._processes.serve(state, client.channel, client.attach)
+
+    def _run_session(self, client: _Client, variables: Variables) -> None:
+        with (
+            self._sandbox() as connection,
+            closing(Executor(connection, variables, client.cancellation, client.process_id)) as executor,
+        ):
+            client.channel.send(messages.backend_key_data(client.key))
+            Session(client.channel, executor, client.cancellation).run(self._settings.message_bytes_max)
 
     def _cancel(self, key: bytes) -> None:
         with self._clients_lock:
-            for client in self._clients:
-                if hmac.compare_digest(client.key, key):
-                    client.cancellation.cancel("user request")
+            clients = [client for client in self._clients if hmac.compare_digest(client.key, key)]
+        for client in clients:
+            client.cancel()
 
     @contextmanager
     def _slot(self) -> Iterator[None]:

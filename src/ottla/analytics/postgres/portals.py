@@ -131,6 +131,9 @@ class Namespace:
         sizes += [portal.held_bytes for portal in self._portals.values()]
         return max(HELD_BYTES_MAX - sum(sizes) - _ENTRY_BYTES * len(sizes), 0)
 
+    def statements(self) -> dict[str, Prepared]:
+        return self._statements.copy()
+
     def statement(self, name: str) -> Prepared:
         if name not in self._statements:
             raise PostgresError(SqlState.INVALID_SQL_STATEMENT_NAME, f'prepared statement "{name}" does not exist')

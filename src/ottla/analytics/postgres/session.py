@@ -41,6 +41,8 @@ class Session:
         self._cancellation = cancellation
         self._reported: dict[str, str] = {}
         self._is_discarding = False
+        self.message_kind = b""
+        """The type of the current or last message."""
         self._handlers: dict[bytes, Callable[[Reader], None]] = {
             _QUERY: self._query,
             b"P": self._parse,
@@ -51,9 +53,15 @@ class Session:
             b"H": lambda _: channel.flush(),
         }
 
-    def run(self, message_bytes_max: int) -> None:
-        """Return when the client ends the session."""
-        self._ready()
+    def run(self, message_bytes_max: int, failed: tuple[bytes, PostgresError] | None = None) -> None:
+        """Return when the client ends the session. ``failed`` is the message in which its last process was ended."""
+        if failed is None:
+            self._ready()
+        else:
+            kind, error = failed
+            self._fail(error)
+            if kind == _QUERY:
+                self._ready()
         while True:
             kind, body = self._channel.receive(message_bytes_max)
             if kind == _TERMINATE:
@@ -68,15 +76,19 @@ class Session:
                     self._ready()
 
     def _handle(self, kind: bytes, body: Reader) -> None:
+        self.message_kind = kind
         try:
             with self._cancellation.running(self._executor.interrupt):
                 self._handlers[kind](body)
         except Disconnected:
             raise
         except Exception as error:
-            self._channel.send(messages.report("ERROR", for_client(error)))
-            self._executor.transaction.fail()
-            self._is_discarding = True
+            self._fail(error)
+
+    def _fail(self, error: Exception) -> None:
+        self._channel.send(messages.report("ERROR", for_client(error)))
+        self._executor.transaction.fail()
+        self._is_discarding = True
 
     def _ready(self) -> None:
         self._is_discarding = False
