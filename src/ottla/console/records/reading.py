@@ -2,14 +2,14 @@
 
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
-from functools import partial
+from functools import partial, reduce
 
 from msgspec import Struct
 
 from ottla.console.backends import Backends
 from ottla.console.records.decoder import RecordDecoder
 from ottla.console.records.pages import CONSUMER_OPTIONS, PageReader, consumed, looked_up
-from ottla.console.records.selection import Selected, Selection
+from ottla.console.records.selection import ALL_TIMES, Selected, Selection
 from ottla.formats.display.key_encodings import ScanNeeded, key_encodings
 from ottla.formats.display.key_lookup import KeyLookup
 from ottla.formats.display.records import Record
@@ -28,7 +28,7 @@ async def open_reader(
     backends: Backends, topic: str, wanted: Selection, selected: Selected, decoder: RecordDecoder
 ) -> AsyncIterator[tuple[PageReader, KeyAccess | None]]:
     """Yield the reader and, if the selection has a key, how the reader finds it."""
-    matches = _filter(wanted, decoder)
+    matches = _filter(wanted, selected.times, decoder)
     access = None
     if wanted.key is not None:
         try:
@@ -43,14 +43,19 @@ async def open_reader(
         yield PageReader(partial(consumed, consumer, topic), decoder, matches), access
 
 
-def _filter(wanted: Selection, decoder: RecordDecoder) -> Callable[[Record], bool] | None:
-    contains = partial(decoder.matches, TextSearch(wanted.contains, wanted.scope)) if wanted.contains else None
-    if wanted.key is None:
-        return contains
-    has_key = partial(decoder.has_key, wanted.key)
-    if contains is None:
-        return has_key
-    return lambda record: has_key(record) and contains(record)
+def _filter(wanted: Selection, times: range, decoder: RecordDecoder) -> Callable[[Record], bool] | None:
+    conditions: list[Callable[[Record], bool]] = []
+    if times != ALL_TIMES:
+        conditions.append(lambda record: record.timestamp in times)
+    if wanted.key is not None:
+        conditions.append(partial(decoder.has_key, wanted.key))
+    if wanted.contains:
+        conditions.append(partial(decoder.matches, TextSearch(wanted.contains, wanted.scope)))
+    return reduce(_both, conditions) if conditions else None
+
+
+def _both(first: Callable[[Record], bool], second: Callable[[Record], bool]) -> Callable[[Record], bool]:
+    return lambda record: first(record) and second(record)
 
 
 async def _look_up(backends: Backends, topic: str, key: str, wanted: Selection, selected: Selected) -> KeyLookup:

@@ -5,7 +5,7 @@ A cursor is ``PARTITION:OFFSET,...``. Each offset is the boundary between the re
 
 import re
 from collections.abc import Mapping
-from typing import Annotated, Literal
+from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Struct, field
 
@@ -16,10 +16,11 @@ from ottla.console.records.pages import Order, Ranges
 from ottla.formats.display.decodings import Decoding
 from ottla.formats.display.search import Scope
 from ottla.operations import groups
-from ottla.operations.positions import parse_position, resolve
+from ottla.operations.positions import Position, parse_position, parse_time, resolve
 from ottla.services.http import HttpError
 
 Isolation = Literal["read_uncommitted", "read_committed"]
+ALL_TIMES: Final = range(-(2**63), 2**63)
 _CURSOR_ENTRY = re.compile(r"(\d{1,10}):(\d{1,19})", re.ASCII)
 
 
@@ -32,6 +33,9 @@ class Selection(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     cursor: str = ""
     until: str = ""
     group: str = ""
+    from_time: str = ""
+    to_time: str = ""
+    """Only the records whose timestamp is at least ``from_time`` and less than ``to_time``."""
     partition: Annotated[int, Meta(ge=0)] | None = None
     contains: str = ""
     scope: Scope = field(default="all", name="in")
@@ -71,6 +75,8 @@ class Selected(Struct, frozen=True, kw_only=True):
     ranges: Ranges
     ends: dict[int, int]
     leaderless: list[int]
+    times: range
+    """The timestamps of the wanted records. Timestamps are not ordered, so ``ranges`` has other records too."""
 
 
 async def select(admin: Admin, topic: str, selection: Selection) -> Selected:
@@ -87,12 +93,18 @@ async def select(admin: Admin, topic: str, selection: Selection) -> Selected:
         ahead = {key: begin[key.partition] for key, (_, end) in bounds.items() if begin.get(key.partition, 0) > end}
         await refuse_beyond_end(admin, ahead)
     lower, upper = (begin, until) if selection.order == "oldest" else (until, begin)
+    times = _times(selection)
+    if times.start > 0:
+        # All records before this offset are older. No such offset exists for the end: a later record can be late.
+        firsts = await _resolve(admin, Position(kind="time", number=times.start), bounds)
+        lower = lower | {key.partition: max(first, lower.get(key.partition, 0)) for key, first in firsts.items()}
     ranges = {}
     for (_, number), (start, end) in bounds.items():
         first = max(start, lower.get(number, start))
         ranges[number] = range(first, max(first, min(end, upper.get(number, end))))
     ends = {partition.partition: end for partition, (_, end) in bounds.items()}
-    return Selected(ranges=ranges, ends=ends, leaderless=[number for number in numbers if number not in ranges])
+    leaderless = [number for number in numbers if number not in ranges]
+    return Selected(ranges=ranges, ends=ends, leaderless=leaderless, times=times)
 
 
 async def refuse_beyond_end(admin: Admin, offsets: Mapping[TopicPartition, int]) -> None:
@@ -113,12 +125,36 @@ async def _beginning(
             position = parse_position(selection.position)
         except ValueError as error:
             raise HttpError(400, f"from: {error}") from None
-        starts, ends = ({partition: offsets[side] for partition, offsets in bounds.items()} for side in (0, 1))
-        offsets = await resolve(admin, position, bounds, starts, ends)
+        offsets = await _resolve(admin, position, bounds)
     if selection.group:
         offsets |= await groups.committed_offsets(admin, selection.group)
     numbered = {partition.partition: offset for partition, offset in offsets.items() if partition.topic == topic}
     return numbered | parse_cursor(selection.cursor)
+
+
+async def _resolve(
+    admin: Admin, position: Position, bounds: Mapping[TopicPartition, tuple[int, int]]
+) -> dict[TopicPartition, int]:
+    starts, ends = ({partition: offsets[side] for partition, offsets in bounds.items()} for side in (0, 1))
+    return await resolve(admin, position, bounds, starts, ends)
+
+
+def _times(selection: Selection) -> range:
+    start = _time("from_time", selection.from_time) if selection.from_time else ALL_TIMES.start
+    stop = _time("to_time", selection.to_time) if selection.to_time else ALL_TIMES.stop
+    if stop <= start:
+        raise HttpError(400, "the end of the time range must be after its start")
+    return range(start, stop)
+
+
+def _time(name: str, text: str) -> int:
+    try:
+        timestamp_ms = parse_time(text)
+    except ValueError as error:
+        raise HttpError(400, f"{name}: {error}") from None
+    if abs(timestamp_ms) not in ALL_TIMES:
+        raise HttpError(400, f"{name}: {text[:40]} is out of range")
+    return timestamp_ms
 
 
 def next_cursor(selection: Selection, remaining: Ranges) -> str:

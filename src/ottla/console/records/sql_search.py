@@ -10,13 +10,13 @@ from functools import partial
 from typing import Final
 
 import msgspec
-from msgspec import Struct
+from msgspec import Struct, structs
 
 from ottla.console.backends import Backends
 from ottla.console.records.decoder import DecodedRecord, RecordDecoder
 from ottla.console.records.key_sample import sample_keys
 from ottla.console.records.pages import CONSUMER_OPTIONS, PageReader, consumed
-from ottla.console.records.selection import Selection, select
+from ottla.console.records.selection import ALL_TIMES, Selection, select
 from ottla.services.http import HttpError
 
 DELIMITED: Final = "application/vnd.ksqlapi.delimited.v1"
@@ -34,16 +34,17 @@ class SearchProgress(Struct, frozen=True, kw_only=True):
 
 
 async def search(
-    backends: Backends, topic: str, condition: str, *, partition: int | None, limit: int
+    backends: Backends, topic: str, condition: str, selection: Selection, limit: int
 ) -> AsyncGenerator[SearchProgress, None]:
-    """Yield the first ``limit`` committed records that satisfy a condition."""
-    selected = await select(backends.admin, topic, Selection(partition=partition, isolation="read_committed"))
+    """Yield the first ``limit`` committed records of a selection that satisfy a condition."""
+    selected = await select(backends.admin, topic, structs.replace(selection, isolation="read_committed"))
+    query = _query(topic, condition, selected.times)
     unread, total = dict(selected.ranges), sum(map(len, selected.ranges.values()))
     sample = partial(sample_keys, backends.admin, backends.client_config, topic)
     decoder = RecordDecoder(topic, backends.registered_values, "preview", sample_keys=sample)
     hits: list[tuple[int, int]] = []
     async with (
-        backends.sql.stream("/query-stream?keepalive=true", {"sql": _query(topic, condition)}, DELIMITED) as lines,
+        backends.sql.stream("/query-stream?keepalive=true", {"sql": query}, DELIMITED) as lines,
         backends.consumer(**CONSUMER_OPTIONS) as consumer,
     ):
         reader = PageReader(partial(consumed, consumer, topic), decoder)
@@ -89,9 +90,13 @@ def in_condition(message: str, condition: str) -> str:
     return place + message[found.end() :]
 
 
-def _query(topic: str, condition: str) -> str:
+def _query(topic: str, condition: str, times: range) -> str:
     # The line break ends a comment in the condition. A topic that exists has no quote in its name.
     matches = f"({condition}\n)"
+    if times.start != ALL_TIMES.start:
+        matches += f" AND ROWTIME >= {times.start}"
+    if times.stop != ALL_TIMES.stop:
+        matches += f" AND ROWTIME < {times.stop}"
     return (
         f"{_BEFORE_CONDITION}{matches} AS IS_MATCH FROM TOPIC '{topic}' "
         f"WHERE ROWOFFSET % {CHECKPOINT_OFFSETS} = 0 OR {matches};"

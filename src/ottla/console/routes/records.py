@@ -49,6 +49,8 @@ class SqlSearch(Input, frozen=True, kw_only=True):
     topic: str
     where: str
     partition: int | None = None
+    from_time: str = ""
+    to_time: str = ""
     limit: Limit = 50
 
 
@@ -127,7 +129,8 @@ async def download(request: Request, backends: Backends) -> Any:
 
 async def search_by_sql(message: bytes, backends: Backends) -> AsyncGenerator[sql_search.SearchProgress, None]:
     wanted = decode(message, SqlSearch)
-    reports = sql_search.search(backends, wanted.topic, wanted.where, partition=wanted.partition, limit=wanted.limit)
+    selection = Selection(partition=wanted.partition, from_time=wanted.from_time, to_time=wanted.to_time)
+    reports = sql_search.search(backends, wanted.topic, wanted.where, selection, wanted.limit)
     try:
         async with aclosing(reports):
             async for report in reports:

@@ -83,6 +83,31 @@ def test_reading_begins_at_a_time_or_an_offset(api: ConsoleApi, broker: KafkaBro
     assert values(api.get(path, limit=2, partition=1, **{"from": 2})) == ["n11", "n16"]
 
 
+@pytest.mark.parametrize("order", ["oldest", "newest"])
+def test_a_time_range_has_exactly_its_records_whatever_their_order(
+    api: ConsoleApi, broker: KafkaBroker, order: str
+) -> None:
+    topic = broker.topic(partitions=3)
+    times = [1_000 + n * 37 % COUNT for n in range(COUNT)]
+    produce(api, topic, *({"value": str(time), "partition": n % 3, "timestamp": time} for n, time in enumerate(times)))
+    for limits, expected in (
+        ({"from_time": 1_020, "to_time": 1_031}, range(1_020, 1_031)),
+        ({"from_time": "1970-01-01T00:00:01.055"}, range(1_055, 1_060)),
+        ({"to_time": 1_003}, range(1_000, 1_003)),
+        ({"from_time": "1969-12-31T23:59:59.999", "to_time": 1_001}, [1_000]),
+        ({"from_time": "-1h"}, []),
+        ({"from_time": 1_020, "to_time": 1_040, "contains": "5"}, [1_025, 1_035]),
+    ):
+        assert sorted(map(int, all_pages(api, topic, order=order, limit=4, **limits))) == list(expected), limits
+
+
+def test_the_records_before_a_time_range_are_not_read(api: ConsoleApi, broker: KafkaBroker) -> None:
+    topic = broker.topic(partitions=1)
+    produce(api, topic, *({"value": f"n{n}", "timestamp": 1_000 + n} for n in range(COUNT)))
+    page = api.get(f"topics/{topic}/records", order="newest", from_time=1_057)
+    assert (values(page), page["scanned"], page["remaining"]) == (["n59", "n58", "n57"], 3, 0)
+
+
 def test_a_cursor_and_a_group_continue_with_new_records(api: ConsoleApi, broker: KafkaBroker) -> None:
     topic = broker.topic(partitions=2)
     path = f"topics/{topic}/records"
