@@ -7,7 +7,7 @@ from pathlib import Path
 
 from harness.clusters import ottla_command
 from harness.processes import descendants, end, first_line, is_running, spawn, wait_until
-from harness.started import NAMES
+from harness.started import NAMES, ask
 
 
 def orders_in(database: str) -> int:
@@ -22,6 +22,9 @@ def test_orders_flow_into_the_database_until_the_demo_is_stopped(tmp_path: Path)
     try:
         ready = dict(first_line(process, seconds=100).removeprefix("ready ").split("=", 1) for _ in (*NAMES, 0))
         assert tuple(ready) == (*NAMES, "database")
+        overview = ask(f"{ready['console']}/api/v1/overview")
+        assert min(len(overview[chart]["values"]) for chart in ("rate", "lag", "size")) > 1, "the first page is empty"
+        assert max(overview["rate"]["values"]) > 0
         before = orders_in(ready["database"])
         wait_until(lambda: orders_in(ready["database"]) > before, seconds=60, what="more orders", pause=0.1)
         started = descendants(process.pid)

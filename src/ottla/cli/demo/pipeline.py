@@ -11,9 +11,12 @@ from typing import Any, Final
 from ottla.cli.connect.client import ConnectClient
 from ottla.cli.options import Failure
 from ottla.cli.sql.client import SqlClient
+from ottla.runtime.http_client import Endpoint, HttpClient, TransportError
 
 RESULTS_SECONDS: Final = 90.0
 POLL_SECONDS: Final = 0.1
+CHARTS_SECONDS: Final = 10.0
+TOPICS: Final = frozenset({"orders", "revenue"})
 
 
 def _generated(name: str, kind: str, **rule: Any) -> dict[str, Any]:
@@ -81,9 +84,14 @@ def create_pipeline(addresses: Mapping[str, str], database: Path) -> None:
 
 
 def wait_for_results(addresses: Mapping[str, str], database: Path) -> None:
-    """Wait until the sink has written a row. Raises ``Failure``."""
+    """Wait until the sink has written a row, and the console has measured the topics' rates. Raises ``Failure``.
+
+    The console takes samples only from its first request on, so its first page would have empty charts otherwise.
+    """
+    console = HttpClient(Endpoint(addresses["console"]), connect_seconds=CHARTS_SECONDS, read_seconds=CHARTS_SECONDS)
     deadline = time.monotonic() + RESULTS_SECONDS
     while not _has_rows(database):
+        _shows_rates(console)
         if time.monotonic() > deadline:
             connectors = ConnectClient(addresses["connect"]).connectors()
             traces = "".join(
@@ -91,6 +99,23 @@ def wait_for_results(addresses: Mapping[str, str], database: Path) -> None:
             )
             raise Failure(f"no result has reached the database within {RESULTS_SECONDS:g} s{traces}")
         time.sleep(POLL_SECONDS)
+    # The demo works without the charts, so it does not fail for them.
+    deadline = time.monotonic() + CHARTS_SECONDS
+    while not _shows_rates(console) and time.monotonic() < deadline:
+        time.sleep(POLL_SECONDS)
+
+
+def _shows_rates(console: HttpClient) -> bool:
+    """Request the console's overview. Return True if it has a line to draw, and a rate for each topic."""
+    try:
+        response = console.request("GET", "/api/v1/overview")
+    except TransportError:
+        return False
+    if not response.ok:
+        return False
+    overview = json.loads(response.body)
+    flowing = {topic["name"] for topic in overview["busiest_topics"] if topic["rate"]}
+    return len(overview["rate"]["times"]) > 1 and flowing >= TOPICS
 
 
 def _has_rows(database: Path) -> bool:
