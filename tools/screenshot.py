@@ -18,7 +18,7 @@ from urllib.parse import quote
 from playwright.sync_api import Page, sync_playwright
 
 IMAGES = Path(__file__).resolve().parent.parent / "docs" / "images"
-QUERY = "SELECT product, orders, revenue_cents FROM revenue EMIT CHANGES LIMIT 5;"
+QUERY = 'SELECT product, sum(quantity * price_cents) / 100 AS revenue\nFROM "orders" GROUP BY product ORDER BY revenue DESC;'
 SETTLE_MS = 3000
 """A page has its data and one more sample after this time."""
 
@@ -36,7 +36,7 @@ SCREENSHOTS = {
     "console": Screenshot("overview", 1360, 740),
     "console-records": Screenshot("topics/orders", 1280, 740, click="main tbody tr"),
     "console-lineage": Screenshot("lineage", 1360, 200),
-    "console-sql": Screenshot(f"sql?sql={quote(QUERY)}", 1100, 620, click='[data-action="sql.run"]'),
+    "console-sql": Screenshot(f"sql?view=bar&sql={quote(QUERY)}", 1280, 820, click='[data-action="sql.run"]'),
 }
 
 
@@ -70,7 +70,7 @@ def capture_all(url: str, names: list[str], seconds: float, directory: Path) -> 
     with sync_playwright() as driver:
         browser = driver.chromium.launch(executable_path=os.environ.get("OTTLA_CHROMIUM") or shutil.which("chromium"))
         page = browser.new_page()
-        page.goto(url)  # The console takes samples from the first request on.
+        page.goto(url)  # The console takes more samples while a page is open.
         page.wait_for_timeout(seconds * 1000)
         for name in names:
             capture(page, url, SCREENSHOTS[name], directory / f"{name}.png")
@@ -84,6 +84,7 @@ def capture(page: Page, url: str, screenshot: Screenshot, output: Path) -> None:
     if screenshot.click:
         page.locator(screenshot.click).first.click()
         page.wait_for_timeout(SETTLE_MS)
+        page.locator('[data-action="sql.stop"]').wait_for(state="detached")
     page.screenshot(path=output)
 
 

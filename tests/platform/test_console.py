@@ -64,6 +64,9 @@ def test_records_appear_as_they_arrive_and_stay_text(tab: ConsolePage, producer:
     producer.send(topic, value.encode(), key=b"<b>old</b>", headers=headers, timestamp_ms=now_ms)
     tab.open(f"topics?q={topic}")
     tab.page.get_by_role("link", name=topic).click()
+    expect(tab.page.locator("tr.record .cell")).to_have_text([json.loads(value)["note"], "9007199254740993"])
+    assert tab.page.locator(".records :is(script, img, b, u)").count() == 0
+    tab.open(f"topics/{topic}?columns=,")
     expect(tab.page.locator(VALUES)).to_have_text([value])
     expect(tab.page.locator("tr.record button")).to_have_text(f"{now:%Y-%m-%d %H:%M:%S}.000 +05:30")
     producer.send(topic, (12345).to_bytes(8), key=b"new")
@@ -169,7 +172,7 @@ def test_the_life_of_a_topic(tab: ConsolePage, admin: Admin) -> None:
     expect(tab.dialog.locator("[name=headers]")).to_have_value("a=b")
     tab.confirm("Send")
     tab.click("Resume")
-    expect(tab.page.locator(VALUES)).to_have_text(['{"id": 9007199254740993}'] * 2)
+    expect(tab.page.locator("tr.record .cell")).to_have_text(["9007199254740993"] * 2)
 
     tab.open(f"topics/{name}?tab=config&q=segment.ms")
     tab.act("config.edit", tab.row("segment.ms"))

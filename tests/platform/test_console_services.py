@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Iterator
 from contextlib import ExitStack
 from pathlib import Path
@@ -152,7 +153,7 @@ def test_sql_is_completed_run_live_and_shown_in_the_lineage(tab: ConsolePage, bo
     tab.shows("walks is a topic. Query it with FROM TOPIC 'walks'.")
     tab.click("walks")
     editor.press("Control+Enter")
-    expect(tab.page.locator("main tbody td").last).to_have_text("4711")
+    expect(tab.page.locator("main tbody td", has_text="4711")).to_have_count(1)
     editor.press("Control+a")
     editor.press("Backspace")
     editor.fill(
@@ -165,7 +166,7 @@ def test_sql_is_completed_run_live_and_shown_in_the_lineage(tab: ConsolePage, bo
     editor.press("Control+a")
     editor.press("Backspace")
     editor.press_sequentially("SELECT * FROM rid")
-    tab.page.get_by_role("option", name="RIDES").click()
+    tab.page.get_by_role("option", name=re.compile("^RIDES")).click()
     editor.press_sequentially(" EMIT CHANGES;")
     editor.press("Control+Enter")
     cells = tab.page.locator("main tbody td")
@@ -215,7 +216,7 @@ def test_a_topic_is_searched_by_a_sql_condition(tab: ConsolePage, bootstrap: str
     tab.fill(**{"in": "sql", "q": "fare IN (3, 10020) -- two"})
     tab.click("Search")
     tab.shows("searched 10,050 of 10,050")
-    expect(tab.page.locator("tr.record .value")).to_have_text(['{"fare": 3}', '{"fare": 10020}'])
+    expect(tab.page.locator("tr.record .cell")).to_have_text(["3", "10020"])
     tab.fill(q="price > 1")
     tab.click("Search")
     expect(tab.page.get_by_role("alert")).to_contain_text("PRICE")

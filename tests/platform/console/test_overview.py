@@ -5,7 +5,7 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from harness.browser import console_tab, expect
+from harness.browser import ConsolePage, console_tab, expect
 from harness.started import ask, started
 from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Producer
@@ -39,3 +39,14 @@ def test_the_overview_leads_from_the_first_step_to_a_failure_and_a_loss(browser:
         tab.act("acknowledge-loss", tab.row(loss))
         expect(tab.page.locator("body")).to_contain_text("Acknowledged 1 dropped record")
         expect(tab.page.locator("main")).not_to_contain_text(loss)
+
+
+def test_a_rate_that_is_not_measured_yet_is_not_shown_as_zero(tab: ConsolePage, topic: str) -> None:
+    def as_first_sample(route: Any) -> None:
+        route.fulfill(json=route.fetch().json() | {"rate": {"times": [], "values": []}})
+
+    tab.page.route(f"**/api/v1/topics/{topic}", as_first_sample)
+    tab.open(f"topics/{topic}?tab=partitions")
+    expect(tab.page.get_by_role("img", name="Offsets written: –")).to_be_visible()
+    expect(tab.page.locator(".stats")).not_to_contain_text("0/s")
+    tab.page.unroute_all(behavior="wait")

@@ -11,12 +11,13 @@ from typing import Any
 import msgspec
 
 from harness import names
-from harness.browser import ConsolePage, expect
+from harness.browser import ConsolePage, console_tab, expect
 from ottla.client import ConfigResource, ConsumerRecord, TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.formats import AvroSerializer, SchemaDeserializer
 
 VALUES = "tr.record .value"
+WHOLE_VALUES = "columns=,"
 PRICE = {"type": "bytes", "logicalType": "decimal", "precision": 30, "scale": 2}
 FIELDS = [{"name": "id", "type": "long"}, {"name": "item", "type": "string"}, {"name": "price", "type": PRICE}]
 SALE = json.dumps({"type": "record", "name": "Sale", "fields": FIELDS})
@@ -151,7 +152,7 @@ def test_a_field_that_one_record_has_is_found_by_a_sql_condition(
     rare = '{"id":600,"refund":{"cents":250}}'
     producer.send_many(topic, [rare.encode() if n == 600 else b'{"id":%d}' % n for n in range(1_200)])
     producer.flush()
-    tab.open(f"topics/{topic}")
+    tab.open(f"topics/{topic}?{WHOLE_VALUES}")
     search(tab, "refund->cents > 100", "sql")
     tab.shows("searched 1,200 of 1,200 offsets")
     expect(tab.page.locator(VALUES)).to_have_text([rare])
@@ -163,7 +164,7 @@ def test_a_field_of_an_earlier_schema_is_found_by_a_sql_condition(
     for fields in ({"id": 1, "coupon": 7}, {"id": 2}):
         schema = {"type": "record", "name": "Sale", "fields": [{"name": name, "type": "int"} for name in fields]}
         producer.send(topic, AvroSerializer(platform["registry"], json.dumps(schema), subject=f"{topic}-value")(fields))
-    tab.open(f"topics/{topic}")
+    tab.open(f"topics/{topic}?{WHOLE_VALUES}")
     search(tab, "coupon = 7", "sql")
     tab.shows("searched 2 of 2 offsets")
     expect(tab.page.locator(VALUES)).to_have_count(1)
@@ -173,7 +174,7 @@ def test_message_pack_is_decoded_searched_and_downloaded(tab: ConsolePage, produ
     packed = msgspec.msgpack.encode({"item": "tea"})
     producer.send(topic, packed)
     producer.send(topic, b"no")
-    tab.open(f"topics/{topic}")
+    tab.open(f"topics/{topic}?{WHOLE_VALUES}")
     tab.page.get_by_label("Decode values").select_option("msgpack")
     expect(tab.page.locator(VALUES)).to_have_text(["not valid MessagePack: 6e 6f", '{"item":"tea"}'])
     search(tab, '"item": "tea"')
@@ -188,7 +189,7 @@ def test_protobuf_is_decoded_with_chosen_files(tab: ConsolePage, producer: Produ
         tab.dialog.locator("[name=files]").set_input_files(uploads)
 
     producer.send(topic, b"\x0a\x03tea\x12\x02\x08\x05", key=b"\x0a\x01a")
-    tab.open(f"topics/{topic}")
+    tab.open(f"topics/{topic}?{WHOLE_VALUES}")
     tab.page.get_by_label("Decode values").select_option("files")
     choose({"broken.proto": "message {"})
     expect(tab.dialog.get_by_role("alert")).to_contain_text("broken.proto: ")
@@ -227,9 +228,10 @@ def test_records_are_selected_by_start_partition_and_isolation(
     expect(values).to_have_text(["aborted", "middle", "old"])
     tab.page.get_by_label("Start", exact=True).select_option("start")
     expect(values).to_have_text(["old", "middle", "aborted"])
-    tab.page.get_by_label("Start", exact=True).select_option("time")
-    tab.page.get_by_label("Local time").fill("1970-01-15T00:00")
+    tab.open(f"topics/{topic}?from=time&at={15 * day_ms}")  # A link of release 0.4.0.
     expect(values).to_have_text(["middle", "aborted"])
+    tab.click("All times")
+    expect(values).to_have_text(["old", "middle", "aborted"])
     tab.page.get_by_label("Start", exact=True).select_option("offset")
     tab.page.get_by_label("Offset", exact=True).fill("1")
     tab.page.keyboard.press("Enter")
@@ -263,3 +265,60 @@ def test_a_record_links_to_the_history_of_its_key(tab: ConsolePage, admin: Admin
     expect(tab.page.locator("[name=in]")).to_have_value("history")
     producer.send(topic, b"closed", key=b"ann")
     expect(tab.page.locator(VALUES)).to_have_text(["closed", "deposited", "opened"])
+
+
+def test_fields_are_columns_that_the_user_chooses(tab: ConsolePage, producer: Producer, topic: str) -> None:
+    for value in (
+        b'{"id": 9007199254740993, "who": null, "a.b,c": "<b>x</b>", "never": null}',
+        b"not JSON",
+        b'{"id": 2, "who": {"city": "Z\\u00fcrich", "tags": ["a"]}, "price": 1.10, "never": null}',
+    ):
+        producer.send(topic, value)
+    tab.open(f"topics/{topic}")
+    headings, cells = tab.page.locator(".records th.cell"), tab.page.locator("tr.record .data")
+    expect(headings).to_have_text(["id", "who.city", "who.tags", "price", '"a.b,c"'])
+    expect(cells).to_have_text(
+        ["2", "Zürich", '["a"]', "1.10", "", "not JSON", "9007199254740993", "", "", "", "<b>x</b>"]
+    )
+
+    tab.page.get_by_label("Columns: 5 of 6").press("Enter")
+    tab.click("Whole value")
+    expect(tab.page.locator(VALUES)).to_have_count(3)
+    for name in ('"a.b,c"', "never", "who.city"):
+        tab.page.get_by_role("checkbox", name=name).press("Space")
+    tab.page.keyboard.press("Escape")
+    expect(tab.page.get_by_role("group", name="Columns")).to_be_hidden()
+    tab.page.reload()
+    expect(headings).to_have_text(['"a.b,c"', "never", "who.city"])
+    expect(cells).to_have_text(["", "null", "Zürich", "not JSON", "<b>x</b>", "null", ""])
+    tab.page.get_by_label("Columns: 3 of 6").click()
+    tab.click("Default")
+    expect(headings).to_have_count(5)
+
+
+def test_a_time_range_holds_for_pages_searches_and_downloads(
+    browser: Any, platform: dict[str, str], producer: Producer, topic: str
+) -> None:
+    # One record a second from 05:30 in Kolkata on. The first and the last record are out of order.
+    seconds = [500, *range(100), 15]
+    for second in seconds:
+        producer.send_soon(topic, b'{"n": %d}' % second, timestamp_ms=1_767_225_600_000 + second * 1000)
+    producer.flush()
+    wanted = [str(second) for second in seconds if 10 <= second < 80]
+    with console_tab(browser, platform["console"], timezone_id="Asia/Kolkata") as tab:
+        cells = tab.page.locator("tr.record .cell")
+        tab.open(f"topics/{topic}")
+        tab.page.get_by_label("From time").fill("2026-01-01T05:30:10")
+        tab.page.get_by_label("To time").fill("2026-01-01T05:31:20")
+        expect(cells).to_have_text(wanted[:50])
+        tab.page.reload()
+        expect(tab.page.get_by_label("To time")).to_have_value("2026-01-01T05:31:20")
+        tab.click("Load more")
+        expect(cells).to_have_text(wanted)
+        assert [str(json.loads(line["value"])["n"]) for line in downloaded(tab, "NDJSON")] == wanted
+        search(tab, "5", "value")
+        expect(cells).to_have_text([number for number in wanted if "5" in number])
+        search(tab, "n < 11 OR n > 78", "sql")
+        expect(cells).to_have_text(["10", "79"])
+        tab.page.get_by_label("To time").fill("2026-01-01T05:30:05")
+        tab.shows("the end of the time range must be after its start")

@@ -75,23 +75,13 @@ export const Select = ({ label, hint, name, options, selected, onSelect }: Selec
 );
 
 /** A drop-down list for a parameter of the URL. Its default is the option with the empty value. */
-export function ParamSelect({
-  label,
-  param,
-  options,
-  resets,
-}: {
-  label: string;
-  param: string;
-  options: Options;
-  resets?: string;
-}) {
+export function ParamSelect({ label, param, options }: { label: string; param: string; options: Options }) {
   const { params } = useRoute();
   return (
     <select
       aria-label={label}
       value={params[param] ?? ""}
-      onChange={(event) => setParams({ [param]: event.currentTarget.value, [resets ?? "page"]: "" })}
+      onChange={(event) => setParams({ [param]: event.currentTarget.value, page: "" })}
     >
       <OptionList options={options} />
     </select>

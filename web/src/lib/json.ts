@@ -3,6 +3,7 @@
 declare global {
   interface JSON {
     rawJSON(text: string): object;
+    isRawJSON(value: unknown): boolean;
   }
 }
 
@@ -29,6 +30,12 @@ export function parseVerbatim<T>(text: string, name = "text"): T {
     throw new Error(`The ${name} is not valid JSON: ${(error as Error).message}`);
   }
 }
+
+/** These two classify what `parseVerbatim` returns. */
+export const isJsonNumber = (value: unknown) => typeof value === "number" || JSON.isRawJSON(value);
+
+export const isJsonObject = (value: unknown): value is Record<string, unknown> =>
+  typeof value === "object" && value !== null && !Array.isArray(value) && !JSON.isRawJSON(value);
 
 export const stringify = (value: unknown): string =>
   JSON.stringify(value, (_, item) => (typeof item === "bigint" ? JSON.rawJSON(String(item)) : item));

@@ -2,11 +2,12 @@
 
 import type { Long } from "./json";
 
-/** `services` are those that are configured. */
+/** `services` are those that are configured. `standard_sql` says whether its extra is installed. */
 export interface About {
   version: string;
   read_only: boolean;
   services: ("registry" | "connect" | "sql")[];
+  standard_sql: boolean;
 }
 
 /** `not_checked` says which jobs could not be asked for their losses. */

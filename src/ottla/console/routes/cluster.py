@@ -16,6 +16,7 @@ from ottla.console.monitor.topics import PartitionSummary
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.listing import Listing, ListParameters, listing
 from ottla.console.routes.responses import About, BrokerList, Summary
+from ottla.console.standard_sql.runner import is_installed
 from ottla.monitoring.acknowledge import acknowledge
 from ottla.monitoring.health import judge_platform
 from ottla.monitoring.jobs import STALL_SECONDS
@@ -41,7 +42,9 @@ class PartitionParameters(ListParameters, frozen=True, kw_only=True):
 
 
 async def about(_: Request, backends: Backends) -> About:
-    return About(version=__version__, read_only=backends.read_only, services=backends.services)
+    return About(
+        version=__version__, read_only=backends.read_only, services=backends.services, standard_sql=is_installed()
+    )
 
 
 async def overview(_: Request, backends: Backends) -> Summary:

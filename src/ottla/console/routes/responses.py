@@ -18,11 +18,12 @@ from ottla.operations.rows import BrokerRow, ClusterInfo, ConfigEntry, GroupDesc
 
 
 class About(Struct, frozen=True, kw_only=True):
-    """``services`` are those that are configured."""
+    """``services`` are those that are configured. ``standard_sql`` says whether its extra is installed."""
 
     version: str
     read_only: bool
     services: list[Service]
+    standard_sql: bool
 
 
 class Summary(Struct, frozen=True, kw_only=True):

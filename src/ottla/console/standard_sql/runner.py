@@ -18,6 +18,10 @@ from ottla.services.quotas.fairness import CURRENT_USER, FairSlots
 PROCESS_MODULE: Final = "ottla.console.standard_sql.process"
 
 
+def is_installed() -> bool:
+    return all(map(find_spec, ("duckdb", "pyarrow")))
+
+
 class StandardSql:
     """The statements of all users of a console. They take turns, and one user gets at most half of the processes."""
 
@@ -28,7 +32,7 @@ class StandardSql:
 
     async def answer(self, sql: str, config: Mapping[str, Any]) -> Answer:
         """Run a statement with the clients' settings of a user. Raises ``HttpError``."""
-        if not all(map(find_spec, ("duckdb", "pyarrow"))):
+        if not is_installed():
             raise HttpError(
                 501, "standard SQL on topics needs an extra where the console runs: pip install 'ottla[analytics]'"
             )

@@ -5,7 +5,7 @@ import { ParamCheckbox } from "../../components/fields";
 import { Card, Header, Loaded, State, Stats } from "../../components/layout";
 import { Table } from "../../components/table";
 import { request, useQuery, withParams } from "../../lib/api";
-import { bytes, compact, count, counted, rate } from "../../lib/format";
+import { bytes, compact, count, counted, rate, UNKNOWN } from "../../lib/format";
 import type { Acknowledged, ClusterHealth, HealthRow, JobName, Summary } from "../../lib/responses";
 import { href, useRoute } from "../../lib/router";
 import { GROUP_COLUMNS } from "../groups/list";
@@ -98,7 +98,9 @@ function Activity(summary: Summary) {
   const { brokers, under_replicated, offline } = summary.cluster;
   const internal = summary.cluster.partitions - summary.partitions;
   const alarming = (value: number) => <span class={value ? "bad" : undefined}>{count(value)}</span>;
-  const { name, records, rate: topicRate } = TOPIC_COLUMNS;
+  const { name, records } = TOPIC_COLUMNS;
+  // A rate needs two samples.
+  const topicRate = { ...TOPIC_COLUMNS.rate, ...(!summary.rate.times.length && { cell: () => UNKNOWN }) };
   return (
     <>
       {summary.topics === 0 && <FirstSteps address={bootstrap(summary)} />}

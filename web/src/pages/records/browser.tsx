@@ -3,14 +3,16 @@ import { fieldsOf, OptionList, ParamCheckbox, ParamSelect } from "../../componen
 import { Card, Notice } from "../../components/layout";
 import { AboutContext } from "../../lib/about";
 import { apiUrl, type Params, path, withParams } from "../../lib/api";
-import { count, counted, time, ZONE } from "../../lib/format";
+import { count, counted, ZONE } from "../../lib/format";
 import type { KeyAccess, PartitionSummary } from "../../lib/responses";
 import { type Route, setParams, useRoute } from "../../lib/router";
+import { ColumnPicker, useColumns } from "./columns";
 import { decodingOf, DecodingSelect } from "./decoding";
+import { rangeOf, TimeRangeFields } from "./range";
 import { type Reading, useReading } from "./reading";
 import { RecordRow } from "./row";
 
-const ORIGINS = { "": "Newest first", start: "Oldest first", time: "From a time", offset: "From an offset" };
+const ORIGINS = { "": "Newest first", start: "Oldest first", offset: "From an offset" };
 const SCOPES = {
   all: "Text anywhere",
   key: "Text in key",
@@ -24,7 +26,8 @@ function selectionOf(params: Route["params"]): Params {
   const { from, at, partition, q, in: scope, committed } = params;
   return {
     order: from ? "oldest" : "newest",
-    from: at && (from === "time" ? `@${at}` : from === "offset" ? at : ""),
+    from: from === "offset" && at,
+    ...rangeOf(params),
     partition,
     ...(scope === "history" ? { key: q } : scope !== "sql" && { contains: q, in: scope }),
     isolation: committed && "read_committed",
@@ -40,6 +43,9 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
   const isLive = canFollow && !params.paused;
   const reading = useReading(topic, { ...selection, ...decoding }, where, isLive);
   const records = reading.records.filter((record) => record.offset >= (partitions[record.partition]?.start ?? 0));
+  const columns = useColumns(records);
+  const hasKeys = !columns.length || records.some((record) => record.key);
+  const isFiltered = Boolean(params.q || selection.from_time || selection.to_time);
   const { isBusy, isStopped, scanned, remaining, leaderless, skipped } = reading;
   const total = Number(scanned) + Number(remaining);
   const pause = () => canFollow && setParams({ paused: true });
@@ -65,9 +71,14 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
         )}
       </div>
       <div class="toolbar status">
+        <TimeRangeFields />
+        <span class="grow" />
+        <ColumnPicker records={records} columns={columns} />
+      </div>
+      <div class="toolbar status">
         <span class="grow">
           {counted(records.length, "record")} shown
-          {params.q && total > 0 && !reading.key_access?.indexed && (
+          {isFiltered && total > 0 && !reading.key_access?.indexed && (
             <>
               {" "}
               · searched {count(scanned)} of {counted(total, "offset")}{" "}
@@ -76,12 +87,12 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
           )}
           {skipped > 0 && ` · ${counted(skipped, "offset")} skipped: records arrived too fast`}
         </span>
-        {params.q && isBusy && <button onClick={() => (pause(), reading.stop())}>Stop</button>}
+        {isFiltered && isBusy && <button onClick={() => (pause(), reading.stop())}>Stop</button>}
         {!where && <DecodingSelect part="key" />}
         {!where && <DecodingSelect part="value" />}
         {!where && (
           <span>
-            Download {params.q ? "matches" : "all"} as{" "}
+            Download {isFiltered ? "matches" : "all"} as{" "}
             <a href={download({ ...decoding, format: "ndjson" })} download>
               NDJSON
             </a>
@@ -106,30 +117,39 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
         {leaderless.length > 0 && `These partitions have no leader: ${leaderless.join(", ")}.`}
       </Notice>
       {records.length ? (
-        <table class="records">
-          <thead>
-            <tr>
-              <th title={ZONE}>Timestamp</th>
-              <th class="numeric">Partition</th>
-              <th class="numeric">Offset</th>
-              <th>Key</th>
-              <th>Value</th>
-            </tr>
-          </thead>
-          <tbody>
-            {records.map((record) => (
-              <RecordRow
-                key={`${record.partition}:${record.offset}`}
-                topic={topic}
-                record={record}
-                decoding={decoding}
-                onOpen={pause}
-              />
-            ))}
-          </tbody>
-        </table>
+        <div class="scroll">
+          <table class={columns.length ? "records with-fields" : "records"}>
+            <thead>
+              <tr>
+                <th title={ZONE}>Timestamp</th>
+                <th class="numeric">Partition</th>
+                <th class="numeric">Offset</th>
+                {hasKeys && <th>Key</th>}
+                {!columns.length && <th>Value</th>}
+                {columns.map(({ title, isNumeric }) => (
+                  <th class={isNumeric ? "cell numeric" : "cell"} title={title}>
+                    {title}
+                  </th>
+                ))}
+              </tr>
+            </thead>
+            <tbody>
+              {records.map((record) => (
+                <RecordRow
+                  key={`${record.partition}:${record.offset}`}
+                  topic={topic}
+                  record={record}
+                  decoding={decoding}
+                  columns={columns}
+                  showsKey={hasKeys}
+                  onOpen={pause}
+                />
+              ))}
+            </tbody>
+          </table>
+        </div>
       ) : (
-        !reading.error && <p class="empty">{emptyText(reading, Boolean(params.q), isLive)}</p>
+        !reading.error && <p class="empty">{emptyText(reading, isFiltered, isLive)}</p>
       )}
       {!isBusy && (isStopped || remaining > 0) && (
         <footer class="toolbar">
@@ -156,19 +176,17 @@ function emptyText({ isBusy, isStopped }: Reading, isSearch: boolean, isLive: bo
 }
 
 function Origin() {
-  const { from, at } = useRoute().params;
+  const { params } = useRoute();
+  const { from = "", at } = params;
   return (
     <>
-      <ParamSelect label="Start" param="from" options={ORIGINS} resets="at" />
-      {from === "time" && (
-        <input
-          type="datetime-local"
-          aria-label="Local time"
-          step={1}
-          defaultValue={at && time(Number(at)).slice(0, 19)}
-          onChange={({ currentTarget: { value } }) => setParams({ at: value && new Date(value).getTime() })}
-        />
-      )}
+      <select
+        aria-label="Start"
+        value={from === "time" ? "start" : from}
+        onChange={(event) => setParams({ ...rangeOf(params), from: event.currentTarget.value, at: "" })}
+      >
+        <OptionList options={ORIGINS} />
+      </select>
       {from === "offset" && (
         <input
           aria-label="Offset"
@@ -184,7 +202,9 @@ function Origin() {
 }
 
 function Search() {
-  const { q = "", in: scope } = useRoute().params;
+  const { params } = useRoute();
+  const { q = "", in: scope } = params;
+  const { from_time, to_time } = rangeOf(params);
   const [text, setText] = useState(q);
   useLayoutEffect(() => setText(q), [q]);
   const hasSql = useContext(AboutContext).services.includes("sql");
@@ -201,7 +221,7 @@ function Search() {
         name="q"
         class="grow"
         aria-label="Search"
-        placeholder="Search the whole topic"
+        placeholder={from_time || to_time ? "Search the time range" : "Search the whole topic"}
         value={text}
         onInput={(event) => setText(event.currentTarget.value)}
       />

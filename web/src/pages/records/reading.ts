@@ -70,10 +70,16 @@ export function useReading(topic: string, selection: Params, where: string, isLi
 
   function searchBySql(signal: AbortSignal) {
     const partition = selection.partition ? Number(selection.partition) : undefined;
-    return stream("search", { topic, where, partition, limit: SQL_RECORDS_MAX }, signal, (message) => {
-      const progress = parse<SearchProgress>(message);
-      update({ ...progress, records: [...reading.current.records, ...progress.records] }, signal);
-    });
+    const { from_time, to_time } = selection;
+    return stream(
+      "search",
+      { topic, where, partition, from_time, to_time, limit: SQL_RECORDS_MAX },
+      signal,
+      (message) => {
+        const progress = parse<SearchProgress>(message);
+        update({ ...progress, records: [...reading.current.records, ...progress.records] }, signal);
+      },
+    );
   }
 
   async function more() {

@@ -6,6 +6,8 @@ import { bytes, count, time, utcOffset } from "../../lib/format";
 import { parse } from "../../lib/json";
 import type { DecodedRecord, Rendered } from "../../lib/responses";
 import { href } from "../../lib/router";
+import { FieldCell, type FieldColumn } from "./columns";
+import { objectOf } from "./fields";
 import { Produce } from "./produce";
 import { withProto } from "./proto";
 
@@ -108,9 +110,18 @@ function RecordActions({ topic, record, decoding }: RecordProps) {
   );
 }
 
-export function RecordRow({ topic, record, decoding, onOpen }: RecordProps & { onOpen: () => void }) {
+interface RowProps extends RecordProps {
+  /** Without any, and if the value is not a JSON object, the row has the whole value. */
+  columns: FieldColumn[];
+  showsKey: boolean;
+  onOpen: () => void;
+}
+
+export function RecordRow({ topic, record, decoding, columns, showsKey, onOpen }: RowProps) {
   const [isOpen, setOpen] = useState(false);
   const { partition, offset, headers } = record;
+  const object = columns.length > 0 && objectOf(record);
+  const valueCells = columns.length || 1;
   function toggle() {
     if (!isOpen) onOpen();
     setOpen(!isOpen);
@@ -125,16 +136,22 @@ export function RecordRow({ topic, record, decoding, onOpen }: RecordProps & { o
         </td>
         <td class="numeric">{partition}</td>
         <td class="numeric">{count(offset)}</td>
-        <td class="data key">
-          <Summary content={record.key} />
-        </td>
-        <td class="data value">
-          <Summary content={record.value} />
-        </td>
+        {showsKey && (
+          <td class="data key">
+            <Summary content={record.key} />
+          </td>
+        )}
+        {object ? (
+          columns.map((column) => <FieldCell object={object} column={column} />)
+        ) : (
+          <td class="data value" colSpan={valueCells}>
+            <Summary content={record.value} />
+          </td>
+        )}
       </tr>
       {isOpen && (
         <tr class="opened">
-          <td colSpan={5}>
+          <td colSpan={(showsKey ? 4 : 3) + valueCells}>
             <div class="stack">
               <Part title="Key" content={record.key} />
               <Part title="Value" content={record.value} />

@@ -1,7 +1,8 @@
 /** What the SQL server lists: its streams, tables and functions. */
 
 import { get, request } from "../../lib/api";
-import type { Listing, TopicSummary } from "../../lib/responses";
+import type { About, Listing, TopicSummary } from "../../lib/responses";
+import { needsServer, topicTable } from "./examples";
 
 export type Entity = Record<string, unknown>;
 
@@ -40,10 +41,12 @@ export async function loadCatalog(signal: AbortSignal, hasServer: boolean): Prom
   };
 }
 
-/** Returns the topic that a failed script names in the place of a stream or a table. */
-export function mistakenTopic(script: string, error: string, topics: string[]): string | undefined {
+/** Returns how to name the topic that a failed script has in the place of a stream or a table, or without quotes. */
+export function topicAdvice(script: string, error: string, topics: string[], about: About): string | undefined {
   const unknown = error.match(/unknown stream or table '([^']+)'/)?.[1]?.toLowerCase();
   // A name with a dot or a hyphen is a syntax error, whose message does not have the whole name.
   const names = [...script.matchAll(/\b(?:FROM|JOIN)\s+(\w+[.-][\w.-]+)/gi)].map((match) => match[1]!.toLowerCase());
-  return topics.find((topic) => topic.toLowerCase() === unknown || names.includes(topic.toLowerCase()));
+  const topic = topics.find((name) => name.toLowerCase() === unknown || names.includes(name.toLowerCase()));
+  const isStreaming = needsServer(about) || /\b(EMIT|CREATE|INSERT)\b/i.test(script);
+  return topic && `${topic} is a topic. Query it with FROM ${isStreaming ? `TOPIC '${topic}'` : topicTable(topic)}.`;
 }

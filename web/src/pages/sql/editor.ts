@@ -6,13 +6,15 @@ import {
   closeBrackets,
   type Completion,
   type CompletionContext,
+  insertCompletionText,
 } from "@codemirror/autocomplete";
 import { defaultKeymap, history, historyKeymap } from "@codemirror/commands";
 import { keywordCompletionSource, SQLDialect } from "@codemirror/lang-sql";
 import { bracketMatching, HighlightStyle, syntaxHighlighting } from "@codemirror/language";
 import { EditorView, keymap, lineNumbers, placeholder } from "@codemirror/view";
 import { tags } from "@lezer/highlight";
-import { type Catalog, identifier } from "./catalog";
+import { type Catalog, identifier, type Relation } from "./catalog";
+import { topicTable } from "./examples";
 
 const dialect = SQLDialect.define({
   keywords:
@@ -21,7 +23,7 @@ const dialect = SQLDialect.define({
     "in inner insert into is join key left like limit not on or order outer over partition pause period primary print beginning undefine " +
     "queries replace resume retention right select session set show sink size source stream streams table tables " +
     "terminate then topic topics tumbling type union unset values when where window with within seconds minutes " +
-    "hours days idle",
+    "hours days idle all cross except filter intersect offset qualify summarize using",
   types: "array bigint boolean bytes date decimal double int integer map string struct time timestamp varchar",
   identifierQuotes: '`"',
 });
@@ -43,20 +45,46 @@ const theme = EditorView.theme({
   ".cm-tooltip-autocomplete ul li[aria-selected]": { background: "var(--accent-soft)", color: "var(--text)" },
 });
 
+/** Completes the name after FROM or JOIN. After a schema or a double quote, it is a topic. */
+function completeSource(context: CompletionContext, { relations, topics }: Catalog) {
+  const source = context.matchBefore(/\b(from|join)\s+"?[\w.-]*("[\w.-]*)?/i);
+  const [, schema = "", name = ""] = source?.text.match(/^\w+\s+((?:latest|public)\.)?(.*)$/is) ?? [];
+  // The second quote ends a name.
+  if (!source || name.lastIndexOf('"') > 0) return null;
+  if (!name && !schema && !context.explicit) return null;
+  const quotes = name.startsWith('"') ? 1 : 0;
+  const options: Completion[] = topics.map((label) => ({
+    label,
+    detail: "topic",
+    apply(view, _, from, to) {
+      const insert = schema ? `"${label}"` : topicTable(label);
+      const end = quotes && view.state.sliceDoc(to, to + 1) === '"' ? to + 1 : to;
+      view.dispatch(insertCompletionText(view.state, insert, from - quotes, end));
+    },
+  }));
+  if (!schema && !quotes) options.push(...relations.map(relationCompletion));
+  return { from: context.pos - name.length + quotes, options };
+}
+
+const relationCompletion = ({ name, type }: Relation): Completion => ({
+  label: name,
+  apply: identifier(name),
+  detail: type.toLowerCase(),
+  boost: 2,
+});
+
 /** Completes topics within `TOPIC '...'`; elsewhere relations, the columns of those in the text, and functions. */
-function complete(context: CompletionContext, { relations, functions, topics }: Catalog) {
+function complete(context: CompletionContext, catalog: Catalog) {
+  const { relations, functions, topics } = catalog;
   const topic = context.matchBefore(/topic\s*=?\s*'[\w.-]*/i);
   if (topic) return { from: topic.from + topic.text.indexOf("'") + 1, options: topics.map((label) => ({ label })) };
+  const source = completeSource(context, catalog);
+  if (source) return source;
   const word = context.matchBefore(/\w+/);
   if (!word && !context.explicit) return null;
   const text = context.state.doc.toString().toUpperCase();
   const options: Completion[] = [
-    ...relations.map(({ name, type }) => ({
-      label: name,
-      apply: identifier(name),
-      detail: type.toLowerCase(),
-      boost: 2,
-    })),
+    ...relations.map(relationCompletion),
     ...relations
       .filter(({ name }) => text.includes(name.toUpperCase()))
       .flatMap(({ fields }) =>
@@ -74,12 +102,14 @@ function complete(context: CompletionContext, { relations, functions, topics }: 
 
 interface EditorOptions {
   text: string;
+  /** Shown while there is no text. */
+  example: string;
   catalog: () => Catalog;
   onChange: (text: string) => void;
   onRun: () => void;
 }
 
-export function createEditor(host: HTMLElement, { text, catalog, onChange, onRun }: EditorOptions) {
+export function createEditor(host: HTMLElement, { text, example, catalog, onChange, onRun }: EditorOptions) {
   // In a shadow root CodeMirror uses constructed style sheets. The Content-Security-Policy forbids <style> elements.
   const root = host.attachShadow({ mode: "open" });
   const view = new EditorView({
@@ -107,7 +137,7 @@ export function createEditor(host: HTMLElement, { text, catalog, onChange, onRun
         theme,
         EditorView.lineWrapping,
       ],
-      placeholder("SELECT * FROM orders LIMIT 10;"),
+      placeholder(example),
       EditorView.contentAttributes.of({ "aria-label": "SQL" }),
       EditorView.updateListener.of((update) => update.docChanged && onChange(update.state.doc.toString())),
     ],
@@ -124,10 +154,7 @@ export function createEditor(host: HTMLElement, { text, catalog, onChange, onRun
       const { from, to, empty } = view.state.selection.main;
       return empty ? view.state.doc.toString() : view.state.sliceDoc(from, to);
     },
-    addQuery: (relation: string) => addSelected(`SELECT * FROM ${identifier(relation)} EMIT CHANGES;`),
-    /** The form of the SQL server also works without the extra that standard SQL needs. */
-    addTopicQuery: (topic: string, hasServer: boolean) =>
-      addSelected(`SELECT * FROM ${hasServer ? `TOPIC '${topic}'` : `"${topic}"`} LIMIT 10;`),
+    addSelected,
     destroy: () => view.destroy(),
   };
 }

@@ -4,11 +4,12 @@ import { Card, Header, Loaded, Notice, State, Tabs } from "../../components/layo
 import { AboutContext } from "../../lib/about";
 import { messageOf, refresh, useAbortable, usePolled } from "../../lib/api";
 import { setParams, useRoute } from "../../lib/router";
-import { type Catalog, loadCatalog, mistakenTopic } from "./catalog";
+import { type Catalog, identifier, loadCatalog, topicAdvice } from "./catalog";
 import type { Editor } from "./editor";
+import { type Example, examplesOf, needsServer, topicQuery } from "./examples";
 import { Queries } from "./queries";
 import { useQuestion } from "./question";
-import { ResultView } from "./results";
+import { Results } from "./results";
 import { type Result, runScript } from "./run";
 
 const NO_CATALOG: Catalog = { relations: [], functions: [], topics: [] };
@@ -23,7 +24,8 @@ export const Sql = () => (
 
 function Workbench() {
   const { params } = useRoute();
-  const hasServer = useContext(AboutContext).services.includes("sql");
+  const about = useContext(AboutContext);
+  const hasServer = about.services.includes("sql");
   const catalog = usePolled("catalog", (signal) => loadCatalog(signal, hasServer), 30_000);
   const host = useRef<HTMLDivElement>(null);
   const editor = useRef<Editor | null>(null);
@@ -34,7 +36,8 @@ function Workbench() {
   const [declined, setDeclined] = useState<string>();
   const { confirm, dialog } = useQuestion("Run statement");
   const { topics } = catalog.data ?? NO_CATALOG;
-  const mistaken = failure && mistakenTopic(failure.script, failure.error, topics);
+  const advice = failure && topicAdvice(failure.script, failure.error, topics, about);
+  const add = (statement: string) => editor.current?.addSelected(statement);
 
   async function run() {
     running.current?.abort();
@@ -66,6 +69,7 @@ function Workbench() {
     if (signal.aborted) return;
     editor.current = createEditor(host.current!, {
       text: params.sql ?? "",
+      example: topicQuery("orders", about),
       catalog: () => latest.current.catalog.data ?? NO_CATALOG,
       onChange: (sql) => setParams({ sql }),
       onRun: () => latest.current.run(),
@@ -88,54 +92,56 @@ function Workbench() {
               </button>
             )}
             <span class="grow" />
-            <ParamSelect label="Offset" param="offset" options={OFFSETS} />
+            {hasServer && <ParamSelect label="Offset" param="offset" options={OFFSETS} />}
           </footer>
         </Card>
         <Notice>{failure?.error}</Notice>
         <Notice tone="warning">{declined && `The script stopped before this statement: ${declined}`}</Notice>
-        <Notice tone="warning">{mistaken && `${mistaken} is a topic. Query it with FROM TOPIC '${mistaken}'.`}</Notice>
-        {results.map((result) => (
-          <ResultView result={result} />
-        ))}
+        <Notice tone="warning">{advice}</Notice>
+        <Results results={results} />
+        {!results.length && !isRunning && !failure && (
+          <Examples topics={topics} onChoose={({ sql, view }) => (add(sql), setParams({ view }), run())} />
+        )}
+        {isRunning && !results.length && <p class="empty loading">Running…</p>}
         {dialog}
       </div>
       <div class="stack">
-        <Card title="Streams and tables">
-          <Loaded query={catalog}>
-            {({ relations }) =>
-              relations.length ? (
-                relations.map(({ name, type, fields }) => (
-                  <details key={name}>
-                    <summary>
-                      {name} <State value={type} />
-                    </summary>
-                    <ul class="fields">
-                      {fields.map((field) => (
-                        <li>
-                          <code>{field.name}</code> <span class="muted">{field.schema.type.toLowerCase()}</span>
-                        </li>
-                      ))}
-                    </ul>
-                    <div class="toolbar actions small start">
-                      <button onClick={() => editor.current?.addQuery(name)}>Query</button>
-                    </div>
-                  </details>
-                ))
-              ) : (
-                <p class="empty">None yet. Topics can be queried without one.</p>
-              )
-            }
-          </Loaded>
-        </Card>
+        {hasServer && (
+          <Card title="Streams and tables">
+            <Loaded query={catalog}>
+              {({ relations }) =>
+                relations.length ? (
+                  relations.map(({ name, type, fields }) => (
+                    <details key={name}>
+                      <summary>
+                        {name} <State value={type} />
+                      </summary>
+                      <ul class="fields">
+                        {fields.map((field) => (
+                          <li>
+                            <code>{field.name}</code> <span class="muted">{field.schema.type.toLowerCase()}</span>
+                          </li>
+                        ))}
+                      </ul>
+                      <div class="toolbar actions small start">
+                        <button onClick={() => add(`SELECT * FROM ${identifier(name)} EMIT CHANGES;`)}>Query</button>
+                      </div>
+                    </details>
+                  ))
+                ) : (
+                  <p class="empty">None yet. Topics can be queried without one.</p>
+                )
+              }
+            </Loaded>
+          </Card>
+        )}
+        {!hasServer && <Notice>{catalog.error}</Notice>}
         {topics.length > 0 && (
           <Card title="Topics">
             <ul class="topics">
               {topics.map((topic) => (
                 <li key={topic}>
-                  <button
-                    title={`Add a query of ${topic}`}
-                    onClick={() => editor.current?.addTopicQuery(topic, hasServer)}
-                  >
+                  <button title={`Add a query of ${topic}`} onClick={() => add(topicQuery(topic, about))}>
                     {topic}
                   </button>
                 </li>
@@ -145,5 +151,33 @@ function Workbench() {
         )}
       </div>
     </div>
+  );
+}
+
+/** The examples read the topic that the editor names, or else the first one. */
+function Examples({ topics, onChoose }: { topics: string[]; onChoose: (example: Example) => void }) {
+  const about = useContext(AboutContext);
+  const words: string[] = useRoute().params.sql?.match(/[\w.-]+/g) ?? [];
+  const topic = topics.find((name) => words.includes(name)) ?? topics[0];
+  if (!about.standard_sql) {
+    return (
+      <p class="empty">
+        For standard SQL on topics, run <code>pip install 'ottla[analytics]'</code> where the console runs.
+        {needsServer(about) && " Streams, tables and FROM TOPIC work without it."}
+      </p>
+    );
+  }
+  return topic === undefined ? null : (
+    <Card title="Every topic is a table">
+      <ul class="examples">
+        {examplesOf(topic).map((example) => (
+          <li>
+            <button onClick={() => onChoose(example)}>
+              {example.title} <code class="muted">{example.sql}</code>
+            </button>
+          </li>
+        ))}
+      </ul>
+    </Card>
   );
 }

@@ -4,7 +4,8 @@ import { stream } from "../../lib/api";
 import { parseVerbatim } from "../../lib/json";
 import type { Entity } from "./catalog";
 
-export const ROWS_MAX = 1000;
+const ROWS_MAX = 10_000;
+const LINES_MAX = 1000;
 const RENDER_MS = 100;
 
 export interface Warning {
@@ -19,17 +20,20 @@ export interface Row {
 
 export interface Rows {
   columns: string[];
-  /** The last `ROWS_MAX` of `total` rows. */
+  types: string[];
+  /** At most `ROWS_MAX` of `total` rows: the last ones of a push query, and else the first ones. */
   rows: Row[];
   total: number;
   isPush: boolean;
+  /** `interrupted`: the script was stopped or has failed, and no later result shows that this one had ended. */
+  state: "running" | "complete" | "interrupted";
   /** Why the result is incomplete or doubtful, so far. */
   warnings: Warning[];
 }
 
 export interface Printed {
   statement: string;
-  /** The last `ROWS_MAX` of `total` lines. */
+  /** The last `LINES_MAX` of `total` lines. */
   lines: string[];
   total: number;
 }
@@ -48,7 +52,7 @@ type Message =
   | unknown[]
   | { tombstone: unknown[] }
   | { warnings: Warning[] }
-  | { columns: string[]; is_push: boolean }
+  | { columns: string[]; types?: string[]; is_push: boolean }
   | { printing: string }
   | { line: string }
   | { entity: Entity }
@@ -73,9 +77,9 @@ export async function runScript({ sql, properties, signal, confirm, report }: Sc
     timer = undefined;
     for (const result of results) {
       if ("rows" in result) result.rows = result.rows.slice(-ROWS_MAX);
-      if ("lines" in result) result.lines = result.lines.slice(-ROWS_MAX);
+      if ("lines" in result) result.lines = result.lines.slice(-LINES_MAX);
     }
-    report?.(results.map((result) => ({ ...result })));
+    report?.(results.map((result) => ({ ...result, ...("rows" in result && { rows: [...result.rows] }) })));
   }
   async function runUntilQuestion(confirmed?: unknown) {
     let question: Question | undefined;
@@ -84,7 +88,9 @@ export async function runScript({ sql, properties, signal, confirm, report }: Sc
       if ("question" in message) question = message.question;
       else add(results, message);
       timer ??= setTimeout(flush, RENDER_MS);
-    }).finally(flush);
+    })
+      .then(() => signal.aborted || endRows(results, "complete"))
+      .finally(() => (endRows(results, "interrupted"), flush()));
     return question;
   }
   let question = await runUntilQuestion();
@@ -100,14 +106,23 @@ function add(results: Result[], message: Message) {
   else if ("tombstone" in message) addRow(current as Rows, { cells: message.tombstone, isDeleted: true });
   else if ("warnings" in message) (current as Rows).warnings = message.warnings;
   else if ("line" in message) addLine(current as Printed, message.line);
-  else if ("printing" in message) results.push({ statement: message.printing, lines: [], total: 0 });
-  else if ("columns" in message) {
-    results.push({ columns: message.columns, isPush: message.is_push, rows: [], total: 0, warnings: [] });
-  } else results.push(message);
+  else {
+    endRows(results, "complete");
+    if ("printing" in message) results.push({ statement: message.printing, lines: [], total: 0 });
+    else if ("columns" in message) {
+      const { columns, types = [], is_push: isPush } = message;
+      results.push({ columns, types, isPush, state: "running", rows: [], total: 0, warnings: [] });
+    } else results.push(message);
+  }
+}
+
+function endRows(results: Result[], state: Rows["state"]) {
+  const current = results.at(-1);
+  if (current && "rows" in current && current.state === "running") current.state = state;
 }
 
 function addRow(result: Rows, row: Row) {
-  result.rows.push(row);
+  if (result.isPush || result.rows.length < ROWS_MAX) result.rows.push(row);
   result.total++;
 }
 

@@ -1,25 +1,35 @@
+import { useContext } from "preact/hooks";
 import { Chart } from "../../components/chart";
 import { Configuration } from "../../components/config";
 import { Card, Header, Loaded, Stats, Tabs } from "../../components/layout";
 import { Table } from "../../components/table";
+import { AboutContext } from "../../lib/about";
 import { path, useQuery } from "../../lib/api";
-import { bytes, count, rate } from "../../lib/format";
+import { bytes, count, rate, UNKNOWN } from "../../lib/format";
 import type { TopicDetail } from "../../lib/responses";
+import { href } from "../../lib/router";
 import { PARTITION_COLUMNS } from "../cluster/partitions";
 import { GroupList } from "../groups/list";
 import { LineageGraph } from "../lineage";
 import { Produce } from "../records/produce";
 import { RecordBrowser } from "../records/browser";
+import { topicQuery } from "../sql/examples";
 import { AddPartitions, DeleteTopic, Trim } from "./actions";
 import { topicFault } from "./list";
 
 export function TopicPage({ name }: { name: string }) {
   const query = useQuery<TopicDetail>(path`topics/${name}`);
   const topic = query.data?.topic;
+  const about = useContext(AboutContext);
   return (
     <>
       <Header parent="Topics" title={name} badge={topic && topicFault(topic)}>
         {query.data?.state_of && <span class="muted">Holds the state of {query.data.state_of}</span>}
+        {topic && (
+          <a class="button" href={href(["sql"], { sql: topicQuery(name, about) })}>
+            Query with SQL
+          </a>
+        )}
         {topic && !query.data?.state_of && (
           <>
             <Trim topic={name} />
@@ -47,7 +57,7 @@ function Sections({ topic, partitions, rate: history, state_of }: TopicDetail) {
       <Stats
         values={{
           Offsets: count(topic.records),
-          "Offsets written": rate(topic.rate),
+          "Offsets written": history.times.length ? rate(topic.rate) : UNKNOWN,
           Size: bytes(topic.size),
           Partitions: count(topic.partitions),
           "Replication factor": topic.replication_factor,
