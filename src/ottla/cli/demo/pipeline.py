@@ -15,7 +15,7 @@ from ottla.runtime.http_client import Endpoint, HttpClient, TransportError
 
 RESULTS_SECONDS: Final = 90.0
 POLL_SECONDS: Final = 0.1
-CHARTS_SECONDS: Final = 10.0
+CHARTS_SECONDS: Final = 30.0
 TOPICS: Final = frozenset({"orders", "revenue"})
 
 
