@@ -18,7 +18,8 @@ from urllib.parse import quote
 from playwright.sync_api import Page, sync_playwright
 
 IMAGES = Path(__file__).resolve().parent.parent / "docs" / "images"
-QUERY = 'SELECT product, sum(quantity * price_cents) / 100 AS revenue\nFROM "orders" GROUP BY product ORDER BY revenue DESC;'
+QUERY = """SELECT product, sum(quantity * price_cents) / 100 AS revenue
+FROM "orders" GROUP BY product ORDER BY revenue DESC;"""
 SETTLE_MS = 3000
 """A page has its data and one more sample after this time."""
 
