@@ -169,6 +169,11 @@ SELECT routine_name FROM information_schema.routines WHERE routine_schema = 'pub
 SELECT * FROM information_schema.tables WHERE table_catalog = current_database() AND table_schema = 'latest';
 SELECT * FROM information_schema.columns WHERE table_schema = 'public' ORDER BY table_name, ordinal_position;
 
+-- Names of the catalog's own relations
+
+SELECT 'pg_class'::regclass AS a, to_regclass('pg_catalog.pg_type') AS b, 1259::regclass AS c,
+    'information_schema.tables'::regclass AS d, to_regclass('tables') AS e, 'latest."Web.clicks-2"'::regclass AS f;
+
 -- ADBC's PostgreSQL driver, which test_catalog.py also runs
 
 SELECT typname FROM pg_type WHERE (typreceive != 0 OR typsend != 0) AND typreceive::TEXT != 'array_recv' AND oid < 18;

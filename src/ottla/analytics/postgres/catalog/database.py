@@ -19,6 +19,7 @@ from ottla.analytics.postgres.catalog.demand import Demand
 from ottla.analytics.postgres.catalog.dialect import Dialect
 from ottla.analytics.postgres.dialect.functions import Macros
 from ottla.analytics.postgres.dialect.names import with_column_names
+from ottla.analytics.postgres.catalog.generated import RELATION_OIDS
 from ottla.analytics.postgres.errors import TOPIC_ERRORS, PostgresError, SqlState
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.settings import CATALOG_BYTES_MAX, DATABASE
@@ -132,6 +133,7 @@ class Catalog:
         self._database.execute(f"SET TimeZone = {literal(variables['TimeZone'])}")
         self._load("_session", [(variables["session_authorization"], DATABASE, self._process_id, banner)])
         self._load("_pg_settings", list(variables.items()))
+        self._load("_own_relations", [_own_relation(name, oid) for name, oid in RELATION_OIDS.items()])
         self._load("_types", [_type_row(pg_type) for pg_type in TYPES.values()])
 
     def _load_relations(self) -> dict[int, _Relation]:
@@ -182,6 +184,11 @@ class Catalog:
 
 def _is_set_config(node: Node) -> bool:
     return bool(node.get("function_name", "").lower() == "set_config")
+
+
+def _own_relation(name: str, oid: int) -> tuple[object, ...]:
+    schema = "pg_catalog" if name.startswith("pg_") else "information_schema"
+    return oid, schema, name.removeprefix("information_schema_")
 
 
 def _type_row(pg_type: PgType) -> tuple[object, ...]:

@@ -5,6 +5,7 @@
 -- The facts, which database.py loads.
 
 CREATE TABLE _relations (oid UINTEGER, schema_name TEXT, table_name TEXT);
+CREATE TABLE _own_relations (oid UINTEGER, schema_name TEXT, table_name TEXT);
 CREATE TABLE _columns (relation UINTEGER, number INT2, column_name TEXT, type_oid UINTEGER, modifier INT4);
 CREATE TABLE _types (
     oid UINTEGER, array_oid UINTEGER, element_oid UINTEGER, name TEXT, sql_name TEXT, length INT2, category TEXT
@@ -121,7 +122,7 @@ CREATE MACRO pg_get_keywords() AS TABLE
 SELECT word: keyword_name, catcode: upper(keyword_category[1])::_char, catdesc: keyword_category FROM duckdb_keywords();
 CREATE MACRO pg_show_all_settings() AS TABLE FROM pg_settings;
 
-CREATE MACRO pg_table_is_visible(id) AS id IN (SELECT oid FROM _relations WHERE schema_name = 'public');
+CREATE MACRO pg_table_is_visible(id) AS id IN (SELECT oid FROM _named_relations WHERE is_visible);
 CREATE MACRO _is_granted(wanted) AS regexp_matches(wanted, '(?i)(select|usage|connect|execute) *(,|$)');
 CREATE MACRO pg_has_role(a, b, c := NULL) AS true;
 CREATE MACRO pg_my_temp_schema() AS 0::UINTEGER;
@@ -148,14 +149,19 @@ CREATE MACRO parse_ident(dotted) AS list_transform(
     regexp_extract_all(dotted, '(?:"[^"]*")+|[^".\s]+'),
     lambda part: if(part LIKE '"%', replace(part[2:-2], '""', '"'), lower(part))
 );
+CREATE VIEW _named_relations AS
+SELECT *, is_visible: schema_name = 'pg_catalog' FROM _own_relations
+UNION ALL
+SELECT *, schema_name = 'public' AND table_name NOT IN (SELECT table_name FROM _own_relations WHERE table_name ^@ 'pg_')
+FROM _relations;
 CREATE MACRO to_regclass(dotted) AS (
     SELECT map(list(parts), list(oid::UINTEGER)) FROM (
-        SELECT parts: [schema_name, table_name], oid FROM _relations
-        UNION ALL SELECT [table_name], oid FROM _relations WHERE schema_name = 'public'
+        SELECT parts: [schema_name, table_name], oid FROM _named_relations
+        UNION ALL SELECT [table_name], oid FROM _named_relations WHERE is_visible
     )
 )[parse_ident(dotted)];
 CREATE MACRO _regclass_name(id) AS (
-    SELECT map(list(oid), list(concat(nullif(schema_name, 'public') || '.', quote_ident(table_name)))) FROM _relations
+    SELECT map(list(oid), list(if(is_visible, '', schema_name || '.') || quote_ident(table_name))) FROM _named_relations
 )[id::UINTEGER];
 CREATE MACRO to_regtype(dotted) AS (
     SELECT map(list(name), list(oid::UINTEGER)) FROM (
