@@ -60,7 +60,7 @@ SELECT NULL as role, schemaname as schema, tablename as table,
 FROM readable;
 
 SELECT c.table_schema AS "table-schema", c.table_name, c.column_name, c.ordinal_position - 1 AS "position",
-    udt_name AS "type",
+    FORMAT('%s', udt_name) AS "type", FORMAT('"%s"."%s"', udt_schema, udt_name) AS "qualified",
     k.column_name IS NOT NULL AS "pk?",
     COL_DESCRIPTION(
         CAST(CAST(FORMAT('%I.%I', CAST(c.table_schema AS TEXT), c.table_name) AS REGCLASS) AS OID), c.ordinal_position
@@ -75,7 +75,8 @@ LEFT JOIN (
 ) AS k ON k.table_name = c.table_name AND k.column_name = c.column_name
 WHERE c.table_schema !~ '^information_schema|pg_'
 UNION ALL
-SELECT 'x', relname, attname, attnum - 1, typname, FALSE, COL_DESCRIPTION(c.oid, attnum), FALSE, FALSE
+SELECT 'x', relname, attname, attnum - 1, FORMAT('%s', typname), NULL, FALSE,
+    COL_DESCRIPTION(c.oid, attnum), FALSE, FALSE
 FROM pg_class AS c JOIN pg_attribute ON attrelid = c.oid JOIN pg_type AS t ON t.oid = atttypid WHERE relkind = 'm'
 ORDER BY "table-schema", table_name, "position";
 
@@ -154,7 +155,7 @@ FROM pg_catalog.pg_roles AS me WHERE rolname = current_user;
 
 -- pgcli: pgcli/pgexecute.py in its package
 
-SELECT * FROM unnest(current_schemas(true));
+SELECT * FROM unnest(current_schemas(true)), current_database();
 SELECT proname, COALESCE(proallargtypes::regtype[], proargtypes::regtype[])::text[], prorettype::regtype::text,
     prokind = 'a' is_aggregate, pg_get_expr(proargdefaults, 0)
 FROM pg_catalog.pg_proc WHERE pronamespace = 2200 AND prorettype::regtype != 'trigger'::regtype;

@@ -17,9 +17,9 @@ from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.catalog.definitions import STATEMENTS, needed_by
 from ottla.analytics.postgres.catalog.demand import Demand
 from ottla.analytics.postgres.catalog.dialect import Dialect
+from ottla.analytics.postgres.catalog.generated import RELATION_OIDS
 from ottla.analytics.postgres.dialect.functions import Macros
 from ottla.analytics.postgres.dialect.names import with_column_names
-from ottla.analytics.postgres.catalog.generated import RELATION_OIDS
 from ottla.analytics.postgres.errors import TOPIC_ERRORS, PostgresError, SqlState
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.settings import CATALOG_BYTES_MAX, DATABASE
@@ -74,6 +74,9 @@ class Catalog:
         self._create(needed)
         self._load_session()
         relations = self._load_relations() if "_relations" in needed else {}
+        for name in needed:
+            if name.startswith("_map_"):
+                self._database.execute(f"SET VARIABLE {name} = (FROM {name})")
         warnings = []
         if "_columns" in needed:
             oids = Demand(self._database, self.parser).relations(tree)
@@ -124,6 +127,7 @@ class Catalog:
     def _create(self, names: Iterable[str]) -> None:
         for name in names:
             if name not in self._created:
+                self._macros.create_for(STATEMENTS[name])
                 self._database.execute(STATEMENTS[name].replace("CREATE", "CREATE OR REPLACE", 1))
                 self._created.add(name)
 

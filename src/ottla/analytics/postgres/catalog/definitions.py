@@ -6,12 +6,13 @@ from importlib.resources import files
 from typing import Final
 
 from ottla.analytics.postgres.catalog.generated import RELATION_OIDS, generated_statements
+from ottla.analytics.postgres.dialect.functions import with_macro_names
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.tokens import split_statements, text_of
 from ottla.analytics.postgres.statements.trees import Node, find, paths
 
 _DEFINITIONS: Final = split_statements(files(__package__).joinpath("schema.sql").read_text(encoding="utf-8"))
-_WRITTEN: Final = {tokens[2].value: text_of(tokens) for tokens in _DEFINITIONS}
+_WRITTEN: Final = {tokens[2].value: with_macro_names(text_of(tokens)) for tokens in _DEFINITIONS}
 STATEMENTS: Final = _WRITTEN | generated_statements(_WRITTEN)
 """The CREATE statement of each object."""
 OID_TYPES: Final = ("regclass", "regtype", "regnamespace")

@@ -1,15 +1,12 @@
-"""Translates a query of the catalog where DuckDB parses PostgreSQL's SQL but gives it another meaning, or none."""
+"""Translates what only a query of the catalog has: its relations and OID types. ``dialect/`` does the rest."""
 
-import re
 from typing import Final
 
 from ottla.analytics.postgres.catalog.definitions import OID_TYPES, catalog_name
 from ottla.analytics.postgres.catalog.generated import REGPROC_COLUMNS, RELATION_OIDS
 from ottla.analytics.postgres.dialect.translation import translate
 from ottla.analytics.postgres.errors import PostgresError, SqlState
-from ottla.analytics.postgres.statements.queries import SCALAR_FUNCTIONS
 from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, find, transform
-from ottla.analytics.postgres.values.arrays import parse_array
 
 _TYPES: Final = {"oid": "UINTEGER", "name": "VARCHAR"}
 
@@ -43,23 +40,11 @@ class Dialect:
         match node:
             case {"type": "BASE_TABLE"}:
                 return _table(node)
-            case {"type": "TABLE_FUNCTION"}:
-                return self._table_function(node)
             case {"class": "TYPE", "type_name": str(name)}:
                 return _renamed(node, "type_name", _TYPES.get(name.lower(), name))
             case {"class": _, "alias": alias}:
                 return self._expression(node) | {"alias": alias}
         return node
-
-    def _table_function(self, table: Node) -> Node:
-        """Give a function that returns one value a table of one row, whose column has the name of the table."""
-        name = table["function"]["function_name"].lower()
-        alias = table["alias"] or name
-        names = {"alias": alias, "column_name_alias": table["column_name_alias"] or [alias]}
-        if name in SCALAR_FUNCTIONS:
-            row: Node = self._parser.query("FROM (SELECT $value)", value=table["function"])["from_table"]
-            return row | names
-        return table
 
     def _expression(self, node: Node) -> Node:
         match node:
@@ -73,10 +58,6 @@ class Dialect:
                 return child
             case {"class": "CAST"}:
                 return self._cast(node)
-            case {"class": "COMPARISON", "right": right} if re.fullmatch(r"\{[\d,]*\}", constant_text(right) or ""):
-                return node | {"right": self._parser.expression("$items::INT8[]", items=self._list(right))}
-            case {"class": "FUNCTION", "function_name": "unnest", "arguments": [{"expression": items}]}:
-                return self._parser.expression("unnest($items)", items=self._list(items))
             case {"function_name": name, "schema": schema} if schema.lower() in ("pg_catalog", "information_schema"):
                 return _renamed(node, "function_name", name)
         return node
@@ -84,30 +65,16 @@ class Dialect:
     def _cast(self, cast: Node) -> Node:
         kind = _cast_type(cast)
         child = cast["child"]
-        constant = (constant_text(child) or "").removeprefix("pg_catalog.")
         if kind == "list" and any(name["type_name"].lower() in OID_TYPES for name in find(cast["type_expr"], "TYPE")):
             # Only columns of empty relations are such lists, so there are no names to look up.
-            return self._parser.expression("$oids::UINTEGER[]", oids=self._list(child))
-        if kind == "list":
-            return cast | {"child": self._list(child)}
+            return self._parser.expression("$oids::UINTEGER[]", oids=child)
         if kind == "regproc":
             return self._parser.expression("replace($name::TEXT, 'pg_catalog.', '')", name=child)
-        if kind == "regclass" and constant in RELATION_OIDS:
-            return self._parser.expression(f"{RELATION_OIDS[constant]}::UINTEGER")
         if kind in OID_TYPES:
             unknown = f"error('{kind} \"' || $name::TEXT || '\" does not exist')"
             template = f"coalesce(TRY_CAST($name AS UINTEGER), to_{kind}($name::TEXT), {unknown})"
             return self._parser.expression(template, name=child)
         return cast
-
-    def _list(self, node: Node) -> Node:
-        """Return a list for an array literal such as ``'{a,b}'``, and any other node as it is."""
-        try:
-            elements = parse_array(constant_text(node) or "")
-        except ValueError:
-            return node
-        arguments = [{"name": "", "expression": self._parser.string(element)} for element in elements]
-        return self._parser.expression("list_value()") | {"arguments": arguments}
 
 
 def _table(table: Node) -> Node:

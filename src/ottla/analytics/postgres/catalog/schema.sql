@@ -134,13 +134,6 @@ CREATE MACRO format_type(id, typmod) AS replace(
     _regtype_name(id), 'numeric', concat('numeric', '(' || _precision(typmod) || ',' || _scale(typmod) || ')')
 );
 
-CREATE MACRO quote_ident(word) AS if(
-    word ~ '^[a-z_][a-z0-9_]*$'
-        AND word NOT IN (SELECT keyword_name FROM duckdb_keywords() WHERE keyword_category <> 'unreserved'),
-    word, '"' || replace(word, '"', '""') || '"'
-);
-CREATE MACRO array_upper(items, dimension) AS nullif(len(items), 0);
-CREATE MACRO array_lower(items, dimension) AS if(len(items) > 0, 1, NULL);
 CREATE MACRO _pg_expandarray(items) AS unnest(list_transform(items, lambda item, place: {x: item, n: place}));
 
 -- Casts to regclass, regtype and regnamespace: from a name to its OID, and back.
@@ -154,28 +147,30 @@ SELECT *, is_visible: schema_name = 'pg_catalog' FROM _own_relations
 UNION ALL
 SELECT *, schema_name = 'public' AND table_name NOT IN (SELECT table_name FROM _own_relations WHERE table_name ^@ 'pg_')
 FROM _relations;
-CREATE MACRO to_regclass(dotted) AS (
-    SELECT map(list(parts), list(oid::UINTEGER)) FROM (
-        SELECT parts: [schema_name, table_name], oid FROM _named_relations
-        UNION ALL SELECT [table_name], oid FROM _named_relations WHERE is_visible
-    )
-)[parse_ident(dotted)];
-CREATE MACRO _regclass_name(id) AS (
-    SELECT map(list(oid), list(if(is_visible, '', schema_name || '.') || quote_ident(table_name))) FROM _named_relations
-)[id::UINTEGER];
-CREATE MACRO to_regtype(dotted) AS (
-    SELECT map(list(name), list(oid::UINTEGER)) FROM (
-        SELECT name, oid FROM _types UNION SELECT sql_name, oid FROM _types
-        UNION VALUES ('int', 23), ('float', 701), ('decimal', 1700)
-    )
-)[parse_ident(dotted)[-1]];
-CREATE MACRO _regtype_name(id) AS (SELECT map(list(oid), list(sql_name)) FROM _types)[id::UINTEGER];
-CREATE MACRO to_regnamespace(dotted) AS (
-    SELECT map(list(nspname), list(oid::UINTEGER)) FROM _pg_namespace
-)[parse_ident(dotted)[1]];
-CREATE MACRO _regnamespace_name(id) AS (
-    SELECT map(list(oid::UINTEGER), list(nspname)) FROM _pg_namespace
-)[id::UINTEGER];
+
+-- database.py keeps the value of a view named _map_... in a variable of that name. A subquery in each cast would need
+-- megabytes of memory. The cast of the variable gives it a type while it is not set.
+
+CREATE VIEW _map_to_regclass AS SELECT map(list(parts), list(oid)) FROM (
+    SELECT parts: [schema_name, table_name], oid FROM _named_relations
+    UNION ALL SELECT [table_name], oid FROM _named_relations WHERE is_visible
+);
+CREATE VIEW _map_regclass AS
+SELECT map(list(oid), list(if(is_visible, '', schema_name || '.') || pg.quote_ident(table_name))) FROM _named_relations;
+CREATE VIEW _map_to_regtype AS SELECT map(list(name), list(oid)) FROM (
+    SELECT name, oid FROM _types UNION SELECT sql_name, oid FROM _types
+    UNION VALUES ('int', 23), ('float', 701), ('decimal', 1700)
+);
+CREATE VIEW _map_regtype AS SELECT map(list(oid), list(sql_name)) FROM _types;
+CREATE VIEW _map_to_regnamespace AS SELECT map(list(nspname), list(oid)) FROM _pg_namespace;
+CREATE VIEW _map_regnamespace AS SELECT map(list(oid), list(nspname)) FROM _pg_namespace;
+
+CREATE MACRO to_regclass(dotted) AS (getvariable('_map_to_regclass')::MAP(TEXT[], UINTEGER))[parse_ident(dotted)];
+CREATE MACRO to_regtype(dotted) AS (getvariable('_map_to_regtype')::MAP(TEXT, UINTEGER))[parse_ident(dotted)[-1]];
+CREATE MACRO to_regnamespace(word) AS (getvariable('_map_to_regnamespace')::MAP(TEXT, UINTEGER))[parse_ident(word)[1]];
+CREATE MACRO _regclass_name(id) AS (getvariable('_map_regclass')::MAP(UINTEGER, TEXT))[id::UINTEGER];
+CREATE MACRO _regtype_name(id) AS (getvariable('_map_regtype')::MAP(UINTEGER, TEXT))[id::UINTEGER];
+CREATE MACRO _regnamespace_name(id) AS (getvariable('_map_regnamespace')::MAP(UINTEGER, TEXT))[id::UINTEGER];
 
 -- Topics have no partitions of PostgreSQL's kind, and are not replicated by it.
 

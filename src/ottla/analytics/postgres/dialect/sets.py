@@ -19,8 +19,10 @@ _PAIRS: Final = {
     **dict.fromkeys(("json_each", "jsonb_each"), "value"),
     **dict.fromkeys(("json_each_text", "jsonb_each_text"), "value ->> '$'"),
 }
-TABLE_FUNCTIONS: Final = (*_LISTS, *_PAIRS)
-"""The functions in FROM that are translated into ``unnest`` or ``json_each``."""
+# In FROM, a function that returns one value is a table of one row.
+_SCALARS: Final = ("current_database", "current_schema", "current_schemas", "parse_ident", "string_to_array", "version")
+TABLE_FUNCTIONS: Final = (*_LISTS, *_PAIRS, *_SCALARS)
+"""The functions in FROM that are translated into ``unnest``, ``json_each`` or a subquery."""
 _NESTING_MAX: Final = 20
 
 
@@ -66,6 +68,9 @@ def _table(table: Node, builder: Builder, *, has_star: bool) -> Node:
         template = f"FROM (SELECT key, {_PAIRS[name]} AS value FROM json_each(CAST($document AS JSON)))"  # noqa: S608
         pairs: Node = builder.parser.query(template, document=arguments[0])["from_table"]
         return pairs | {"alias": alias, "column_name_alias": columns}
+    if name in _SCALARS:
+        row: Node = builder.parser.query("FROM (SELECT $value)", value=call)["from_table"]
+        return row | {"alias": alias, "column_name_alias": columns or [alias]}
     if name in _LISTS:
         call = builder.parser.expression("unnest($values)", values=renamed(call, _LISTS[name]))
         columns = columns or (["value"] if "elements" in name else [])

@@ -20,7 +20,6 @@ _TABLE_FUNCTIONS: Final = (
     "unnest",
     *sets.TABLE_FUNCTIONS,
 )
-SCALAR_FUNCTIONS: Final = ("current_database", "current_schema", "current_schemas", "parse_ident", "string_to_array")
 _READING_NODES: Final = ("SELECT_NODE", "SET_OPERATION_NODE", "RECURSIVE_CTE_NODE", "CTE_NODE")
 _PARAMETERS_MAX: Final = 65_535
 
@@ -58,7 +57,7 @@ def parse_query(tokens: list[Token], parser: Parser) -> Query:
 
 def _check_functions(tree: Node) -> None:
     for table in find(tree, "TABLE_FUNCTION"):
-        if (name := table["function"]["function_name"].lower()) not in _TABLE_FUNCTIONS + SCALAR_FUNCTIONS:
+        if (name := table["function"]["function_name"].lower()) not in _TABLE_FUNCTIONS:
             hint = f"The table functions are {', '.join(_TABLE_FUNCTIONS)}."
             raise PostgresError(SqlState.INSUFFICIENT_PRIVILEGE, f"permission denied for function {name}", hint=hint)
     for call in find(tree, "FUNCTION"):
