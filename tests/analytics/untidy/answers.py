@@ -91,6 +91,8 @@ def is_same(value: Any, expected: Any, kind: DuckDBPyType) -> bool:
         return isinstance(value, int | float | Decimal) and _is_close(float(value), float(expected))
     if isinstance(expected, datetime):
         return isinstance(value, datetime) and _instant(value) == _instant(expected)
+    if kind.id in ("uuid", "time"):
+        return bool(value == str(expected))  # Programs that were written for 0.4.0 expect these as text.
     return bool(value == expected)
 
 
