@@ -95,6 +95,12 @@ def test_a_product_that_overflows_is_a_double(db, load, factors):
     assert product == pytest.approx(123456123.456789**factors)
 
 
+def test_a_sum_that_overflows_is_a_double(db, load):
+    topic = load([{"x": 40_000_000_000.125}] * 10)
+    [(total,)] = db.sql(f"SELECT sum(x * x * 50000000) FROM {topic}, range(1000)").fetchall()
+    assert total == pytest.approx(40_000_000_000.125**2 * 50_000_000 * 10_000)
+
+
 def test_dataframes_have_floats_for_fractions_without_a_schema(ottla_bootstrap, engine, load):
     pytest.importorskip("pandas")
     pytest.importorskip("polars")
