@@ -126,7 +126,8 @@ FORMS = {
         (<float> <compare> <int>); (<text> <compare> <text>); (<instant> <compare> <date>);
         (<timestamp> <compare> '2024-03-31 03:00:00+02'); (<interval> <compare> <interval>);
         (<array> <compare> <array>); (<array> = '{1,2}'); (<bool> AND <bool>); (<bool> OR <bool>); (NOT <bool>);
-        (<bool> IS NOT TRUE); (<text> IS NULL); (<int> BETWEEN <int> AND <int>); (<int> NOT IN (1, <int>));
+        (<bool> IS NOT TRUE); (<text> IS NULL);
+        ((<int>, <text>) <compare> (<int>, <text>)); (<int> BETWEEN <int> AND <int>); (<int> NOT IN (1, <int>));
         (<int> = ANY('{1,2,NULL}')); (<int> > ALL('{0,2}')); (<text> = ANY('{a,"Abc abc"}'));
         (<int4> = ANY(<array>)); (<int4> <> ALL(<array>)); (<text> LIKE '<like>'); (<text> NOT ILIKE '<like>');
         (<text> ~ '<regex>'); (<text> !~* '<regex>'); (<text> SIMILAR TO '<similar>'); (<array> @> <array>);

@@ -22,7 +22,13 @@ SELECT count, sum FROM (SELECT count(*), sum(small) FROM sales) t
 SELECT id::text FROM sales ORDER BY id
 SELECT 1 AS n UNION ALL SELECT NULL ORDER BY n DESC
 SELECT 1 AS one, true AS yes, 2 AS two, sum(small) / 2, coalesce(avg(price), sum(price)) FROM sales GROUP BY 1, 2, 3
+SELECT * FROM (VALUES (1, 2)) v WHERE column1 = 1
+SELECT * FROM (SELECT 2 z, 1 a) x JOIN (SELECT 3 b, 1 a) y USING (a) FULL JOIN (SELECT 4 c, 5 b) w USING (b) ORDER BY 1
+SELECT id, (small, big) > (3, 0), (small, paid) <= (3, true), (small, word) <> (3, 'a'), (small, paid) NOT IN ((3, true), (4, NULL)), (small, big) IS NULL, (small, big) IS NOT NULL FROM sales ORDER BY id
+SELECT array_agg(DISTINCT small), string_agg(DISTINCT word, ','), json_object_agg(id, placed ORDER BY id) FROM sales
+SELECT (SELECT sum(g) / count(*) FROM generate_series(1, id + 1) g), placed::time FROM sales ORDER BY id
 -- Numbers
+SELECT round(1.5, 3)::text, round(5, 2)::text, trunc(1.99, 1)::text, x = 0.1, x > 0.1, x = '0.1', x BETWEEN 0 AND 0.1 FROM (VALUES (0.1::real)) t(x)
 SELECT 7 / 2, -7 / 2, 7 % -2, 7.0 / 2, 7 / 2::float, floor(0.3 / 0.1), 1700000000123456789 / 1000.0, 1 / 3e10, '7' / 2, 7 / '2', 1e3 / 7, div(7.5, 2), 2 ^ 3 ^ 2
 SELECT round(2.5), round(2.5::float8), round(-3.5::float8), 2.5::int, 2.5::float8::int, 1.005::float8::numeric(10, 2), round(1234, -2), round(avg(x)), avg(x)::int, avg(x) * avg(x * 1000) * avg(x * 1000) FROM (VALUES (2), (3)) t(x)
 SELECT 1e15::float8, 1234567::real, 1e15::float8::text, (-1234567)::real::text, 1e-5::float8::text, '-inf'::float8::text, 0.5::text, 0.1::real * 3, 1.5::float8::numeric::text
@@ -34,6 +40,7 @@ SELECT sum(DISTINCT small), avg(DISTINCT big) FILTER (WHERE paid), grouping(paid
 SELECT rank() OVER w, percent_rank() OVER w, cume_dist() OVER w, nth_value(big, 2) OVER w, lead(id, 2, -1) OVER w, sum(small) OVER (w ROWS 1 PRECEDING) FROM sales WINDOW w AS (ORDER BY big DESC, id) ORDER BY id
 SELECT DISTINCT ON (small / 2) small / 2, id FROM sales ORDER BY small / 2 DESC, id
 WITH RECURSIVE r(n) AS (SELECT 100 UNION ALL SELECT n / 3 FROM r WHERE n > 0) SELECT * FROM r
+SELECT coalesce(-1.5, round(100.0, -1)), CASE WHEN count(*) > 0 THEN 0.005 ELSE sum(price) END, greatest(0.005, sum(price) * 0) FROM sales
 -- Text
 SELECT format('%s', 'int8'), format('%I.%I', 'public', 'My table'), format('%L %L %L', NULL, 'it''s', 'a\b'), format('%s %1$s $0 pg.x(', 1), format('%5s|%-5s|', 1, 2), format('{}'), format(NULL, 1)
 SELECT to_char(1234.5, '9,999.99'), to_char(-0.5, '99.9'), to_char(0, '999'), to_char(0, '9.99'), to_char(0, 'FM9.99'), to_char(0.5, 'FM9.99'), to_char(12345, '999'), to_char(-12345.6, 'FM9,999.0'), to_char(5, 'FM00'), to_char(12.5, '990.0%'), to_char(0.125::float8, '0.99'), to_char(12, '9G999D9'), to_char(-0.01, '9.9'), to_char(5, '9099')
@@ -41,6 +48,7 @@ SELECT to_char(placed, 'YYYY-MM-DD"T"HH24:MI:SS.USOF TZH:TZM'), to_char(placed, 
 SELECT substring('abc' FROM 'a|ab'), substring('abc' FROM '(x)?b'), substring('foo bar' FROM '(?i)(BAR|foo)'), regexp_replace('  a ', '^\s+|\s+$', '', 'g'), regexp_replace('ab', '(a)(b)', '\2\1\\'), regexp_match('ab', '(a)(x)?'), 'a b' ~ 'a\b', 'é' ~ '^\w$', regexp_like('A', 'a', 'i')
 SELECT regexp_split_to_array('a1b22c', '\d+'), regexp_split_to_array('abc', ''), regexp_replace('abc', 'x*', '-', 'g'), regexp_replace(E'a\nb', '^', '>', 'gn'), 'abc' ~ ('^' || 'a'), 'abc' SIMILAR TO 'a%' AND true
 SELECT encode('ab'::bytea, 'hex'), decode('6162', 'hex'), encode('é'::bytea, 'base64'), sha256('a'), quote_ident('select'), quote_ident('name'), quote_literal(1), overlay('abc' PLACING 'X' FROM 2), btrim('xax', 'x'), 'a%' LIKE 'a!%' ESCAPE '!'
+SELECT '\x6162'::bytea = '\x6162', length('\x6162'::text::bytea), '\x61'::text = '\x61', '1/2/3'::text = '1/2/3', substring('3.5x' FROM '\d+(\.\d+)?')
 -- Times
 SELECT INTERVAL '1.5 days', INTERVAL '1.5 months', INTERVAL '1 day ago', INTERVAL '5m', INTERVAL '1h', INTERVAL '1d', INTERVAL '1w', INTERVAL '1 mon', INTERVAL '100ms', INTERVAL '1 day +02:00', INTERVAL '-1 day 02:00', INTERVAL '-1:30', INTERVAL '90', INTERVAL '1.5 years', INTERVAL '1.5 weeks'
 SELECT INTERVAL '1 month' / 7, INTERVAL '1 month' * 1.5, INTERVAL '1.5' SECOND, '2 days'::text::interval, extract(epoch FROM INTERVAL '-14 months'), extract(day FROM INTERVAL '49 hours'), extract(year FROM INTERVAL '14 months'), date_trunc('hour', INTERVAL '1 day 90 minutes')
@@ -55,6 +63,7 @@ SELECT generate_series(1, 3) * 2, generate_series(1, 2)::text
 SELECT id, u FROM sales, unnest(sizes) u ORDER BY 1, 2
 SELECT * FROM regexp_split_to_table('a b', '\s') AS w, string_to_table('x,y', ',') ORDER BY 1, 2
 -- JSON
+SELECT '"x"'::jsonb -> 0, '"x"'::json -> 0, '[1]'::jsonb -> 0 ->> -1, '1'::jsonb -> 1
 SELECT '{"b":1,"a":2}'::jsonb = '{"a": 2, "b": 1}', '{"a":1}'::jsonb ?| '{a,z}', '{"a":1}'::jsonb ?& array['a', 'z'], '{"/a":1,"$r":2,"q\"":3}'::json ->> '/a', '{"$r":2}'::json->>'$r', '{"q\"":3}'::json->>'q"', '[1,2]'::json -> -1, '[1]'::json -> '0', json_extract_path_text('{"a":{"b":"c"}}', 'a', 'b'), '{"*":1,"b":2}'::json ->> '*'
 SELECT id FROM sales WHERE paid AND doc::json -> 'b' ->> 'c' = 'x' OR doc::jsonb->'l' IS NULL AND id > 3 ORDER BY id
 SELECT * FROM json_each('{"a":1,"b":"x"}') a, jsonb_each_text('{"c":"y"}') AS b(k, v), json_array_elements('[1,{}]') c, json_array_elements_text('["s"]'), json_object_keys('{"k":1}') ORDER BY a.key, c.value::text

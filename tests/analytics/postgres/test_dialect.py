@@ -122,6 +122,11 @@ def compared(call, rows, client, real):
         ("1.5 % 0", "22012", "by zero"),
         ("'2.5'::int", "22000", "invalid input syntax"),
         ("'01/02/03'::date", "22000", "YYYY-MM-DD"),
+        ("current_date > '01/02/03'", "22000", "YYYY-MM-DD"),
+        ("'2024-01-01 10:00 PM'::timestamp", "22000", "24 hours"),
+        ("now() > '2024-07-01 10:00 CET'", "22000", "offset"),
+        ("substring('ab' FROM 'a?(ab)?')", "0A000", "regexp_extract"),
+        ("substring('abcd' FROM '(a|ab)(c|bcd)')", "0A000", "regexp_extract"),
         ("'{{1},{2}}'::int[]", "22P02", "one dimension"),
         ("'a'::char(3)", "0A000", "rpad"),
         ("now()::timestamp(2)", "0A000", "0, 3 or 6"),
@@ -145,6 +150,12 @@ def test_refusals_say_why(client, expression, state, words):
         client.execute(f"SELECT {expression}")
 
 
+def test_errors_do_not_quote_the_translation(client):
+    for expression in ("x / 0", "(x + 1) || missing"):
+        error = ask(client, f"SELECT {expression} FROM (VALUES (1)) t(x)")
+        assert not re.search("_operand|_postgres|invoke", error.diag.message_primary)
+
+
 def test_parameters_mean_what_literals_mean(both):
     statement = """
         SELECT to_char(DATE '2024-03-01', %s), 'a.c' ~ %s, regexp_replace('abc', %s, %s), format(%s, 1), 7 / %s,
@@ -164,6 +175,8 @@ def test_parameters_mean_what_literals_mean(both):
         ("FROM ORDERS SELECT address.city, address ->> 'city', counts['a'] WHERE paid", ("Oslo", "Oslo", 1)),
         ("SELECT max(COLUMNS('^id$')) // 2, sum(COLUMNS('^id$')) / 1 FROM ORDERS", (2**52, 2**53 + 1)),
         ("SELECT paid, count(*) / 1, sum(len(sizes)) FROM ORDERS WHERE paid GROUP BY ALL", (True, 1, 2)),
+        ("SELECT address::text, counts::text FROM ORDERS WHERE paid", ('{"city":"Oslo"}', '{"a":1}')),
+        ("SELECT col1, #1 FROM (VALUES (1, 2))", (2, 1)),
         ("SELECT 7 AS a, a / 2 AS b, b * 2 WHERE b = 3", (7, 3, 6)),
         (
             "SELECT [x / 2 FOR x IN [4, 5]], list_transform([1], lambda x: x + 1), 'abc'[-1], 'abc'[-2:]",

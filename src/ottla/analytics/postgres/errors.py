@@ -1,6 +1,7 @@
 """Errors as PostgreSQL's clients expect them: with a SQLSTATE, by which drivers choose their exception."""
 
 import logging
+import re
 from enum import StrEnum
 from typing import Final
 
@@ -12,6 +13,8 @@ from ottla.client import AuthorizationError, KafkaError
 from ottla.formats.registry.rest import RegistryClientError
 
 _log: Final = logging.getLogger(__name__)
+_TRANSLATED_LINE: Final = re.compile(r"\s*\nLINE \d+: [^\n]*(_operand_|_postgres_|invoke\().*", re.DOTALL)
+"""DuckDB's excerpt of a query, if it shows the translation instead of what the client has sent."""
 
 
 class SqlState(StrEnum):
@@ -113,6 +116,10 @@ def for_client(error: Exception) -> PostgresError:
     if isinstance(error, PostgresError):
         return error
     message = for_command_line(str(error))
+    if "Division by zero" in message:
+        # DuckDB would quote the translation, and advise a setting that is locked.
+        message = "Division by zero"
+    message = _TRANSLATED_LINE.sub("", message)
     for kind, text, state in _STATES:
         if isinstance(error, kind) and text in message:
             return PostgresError(state, message)

@@ -13,6 +13,7 @@ _DIVISORS: Final = {
     "regr_slope": ("regr_sxx", "regr_sxx"),
     "regr_intercept": ("regr_sxx", "regr_sxx"),
 }
+_COLLECTING: Final = ("array_agg", "string_agg")
 _RENAMED: Final = {"every": "bool_and"}
 
 
@@ -23,6 +24,10 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
     orders = call.get("order_bys", {}).get("orders")
     if call["schema"]:
         return None
+    if name in _COLLECTING and call["class"] == "FUNCTION" and call["distinct"] and arguments and not orders:
+        # PostgreSQL sorts the values to find the distinct ones.
+        template = builder.parser.expression("list(x ORDER BY $value)", value=arguments[0])
+        call = call | {"order_bys": template["order_bys"]}
     if name in _BY_ARGUMENT and len(arguments) == 1:
         # Only the type of the second aggregate is used.
         return builder.call(f"_{name}", call, renamed(call, "first") | {"distinct": False})
@@ -33,6 +38,10 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
     if name in ("json_agg", "jsonb_agg") and len(arguments) == 1:
         documents = with_arguments(renamed(call, "array_agg"), [builder.call("to_json", arguments[0])])
         return builder.apply("to_json($0)", documents)
+    if name in ("json_object_agg", "jsonb_object_agg") and len(arguments) == 2:
+        pair = builder.call("_json_member", *arguments)
+        members = with_arguments(renamed(call, "string_agg"), [pair, builder.string(",")])
+        return builder.apply("('{' || $0 || '}')::JSON", members)
     if name == "ntile":
         return builder.apply("$0::INTEGER", call)
     if name == "mode" and orders and not arguments:
@@ -43,4 +52,4 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
         # DuckDB would cut the result to the scale of a decimal.
         order = orders[0] | {"expression": builder.call("_as_double", orders[0]["expression"])}
         return call | {"order_bys": call["order_bys"] | {"orders": [order]}}
-    return None
+    return call if name in _COLLECTING else None

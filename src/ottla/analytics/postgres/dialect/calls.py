@@ -51,7 +51,8 @@ def translate_call(call: Node, builder: Builder) -> Node:
     arguments = arguments_of(call)
     if name in _WITH_TYPED_LITERALS:
         arguments = with_typed_literals(arguments, builder)
-    if name in _RULES and (translated := _RULES[name](builder, arguments)):
+    rule = _RULES.get(name) if call["function_name"].lower() != "substr" else None  # It takes no pattern.
+    if rule and (translated := rule(builder, arguments)):
         return translated
     if is_defined(name, len(arguments)) and not name.startswith("_") and not _is_same(name, arguments):
         return builder.call(name, *arguments)

@@ -17,7 +17,12 @@ _DECIMALS: Final = ("decimal", "numeric")
 _LOCAL_TIMES: Final = ("date", "timestamp", "timestamp_s", "timestamp_ms")
 _INSTANTS: Final = ("timestamptz", "timestamp with time zone")
 _FRACTION: Final = re.compile(r"-?\d{0,19}\.\d{1,18}")
-_WITH_OFFSET: Final = re.compile(r"\d{4}-\d\d-\d\d[ T][\d:.]+ ?[+-]\d\d(:?\d\d)?")
+# A time with an offset or a word behind it, and a date that does not start with its year.
+_UNUSUAL_TIME: Final = re.compile(
+    r"\d{4}-\d+-\d+[ T]\d+:[\d:.]+ ?(?!Z$)[A-Za-z+-][\w:+-]*|\d\d?[/.-]\d\d?[/.-]\d+( .*)?"
+)
+_PLAIN_TIME: Final = re.compile(r"\d{4}-\d+-\d+([ T][\d:.]+Z?)?")
+_HEXADECIMAL: Final = re.compile(r"\\x(?:[0-9a-fA-F]{2})*")
 # Numbers with units, and then perhaps a time of day. PostgreSQL has more forms, some of which DuckDB misreads.
 _INTERVAL: Final = re.compile(
     r"\s*@?(\s*[+-]?[\d.]+\s*[a-z]+)*(\s*[+-]?\d+:\d+(:[\d.]+)?)?( ago)?\s*|[+-]?[\d.]+", re.IGNORECASE
@@ -100,17 +105,11 @@ def _input(text: str, type_name: str, builder: Builder) -> Node:
             return builder.array(text)
         except ValueError as error:
             raise PostgresError(SqlState.INVALID_TEXT_REPRESENTATION, f"malformed array literal: {error}") from None
-    if type_name == "bytea" and re.fullmatch(r"\\x(?:[0-9a-fA-F]{2})*", text):
-        return builder.apply("unhex($0)", builder.string(text[2:]))
-    if type_name == "bytea" and "\\" not in text:
-        return builder.apply("encode($0)", builder.string(text))
     if type_name == "interval":
         if not _INTERVAL.fullmatch(text):
             raise unsupported(f"the form of the interval '{text}'", "Write it as in '1 year 2 days 03:00:00'.")
         return builder.string(text.replace("+", ""))
-    if re.fullmatch(
-        r"-?\d+" if type_name in _INTEGERS else r"\d{4}-[\d\-:. TZ]{5,}(?<!-\d\d:\d\d)(?<!:\d\d-\d\d)", text
-    ):
+    if type_name in _LOCAL_TIMES + _INSTANTS and _PLAIN_TIME.fullmatch(text):
         return builder.string(text)
     return _source(builder.string(text), type_name, builder)
 
@@ -122,6 +121,8 @@ def _source(child: Node, type_name: str, builder: Builder) -> Node:
         return child
     if type_name in _INTEGERS and not (is_constant(child) and str(builder.value(child)).isdecimal()):
         return builder.call("_for_integer", child)
+    if type_name in ("bytea", "time"):
+        return builder.call(f"_for_{type_name}", child)
     if type_name in _DECIMALS:
         return builder.call("_for_decimal", child)
     if type_name in _LOCAL_TIMES:
@@ -143,6 +144,21 @@ def with_typed_literals(operands: list[Node], builder: Builder) -> list[Node]:
     return [_typed_literal(operand, typed, builder) for operand in operands]
 
 
+def with_compared_literals(operands: list[Node], builder: Builder) -> list[Node]:
+    """Like ``with_typed_literals``. A ``real`` is also compared with a fraction as a double: it is never 0.1."""
+    first, *others = with_typed_literals(operands, builder)
+    if first["class"] not in ("COLUMN_REF", "CAST") or has_star(first):
+        return [first, *others]
+    return [
+        first,
+        *(builder.call("_fraction_like", first, other) if _is_fraction(other) else other for other in others),
+    ]
+
+
+def _is_fraction(node: Node) -> bool:
+    return node["class"] == "CONSTANT" and str(node["literal"]["kind"]) == "NUMERIC"
+
+
 def _is_untyped(node: Node) -> bool:
     return node["class"] == "CONSTANT" and node["literal"]["kind"] in ("STRING", "NULL_LITERAL")
 
@@ -151,7 +167,9 @@ def _typed_literal(node: Node, typed: Node, builder: Builder) -> Node:
     text = string_literal(node) or ""
     if _FRACTION.fullmatch(text):
         return builder.call("_number_like", typed, node, builder.parser.expression(text))
-    if _WITH_OFFSET.fullmatch(text):
+    if _HEXADECIMAL.fullmatch(text):
+        return builder.call("_bytes_like", typed, node)
+    if _UNUSUAL_TIME.fullmatch(text):
         return builder.call("_time_like", typed, node)
     if text.startswith(("{", "[")):
         with suppress(ValueError):

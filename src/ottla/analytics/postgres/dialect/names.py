@@ -100,6 +100,8 @@ def _subquery_name(query: Node) -> str:
 
 
 def _weak_name(expression: Node) -> str:
+    while expression["type"] in ("ARRAY_EXTRACT", "ARRAY_SLICE"):
+        expression = expression["children"][0]
     match expression:
         case {"class": "CAST", "type_expr": target}:
             while target["type_name"].lower() == "list":

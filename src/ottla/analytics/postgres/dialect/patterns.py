@@ -33,6 +33,8 @@ _LITERAL_GROUP: Final = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))[\w ]*(?:\|[\w ]*)+
 
 def regular_expression(pattern: str, flags: str = "") -> str:
     """Return the pattern for RE2, with the flags inside it. The caller handles the flag g."""
+    if re.search(r"\\x[0-9a-fA-F]{3}", pattern):
+        raise unsupported(r"\x before more than two hexadecimal digits")
     if embedded := re.match(r"\(\?([a-z]+)\)", pattern):
         flags += embedded[1]
         pattern = pattern[embedded.end() :]
@@ -61,8 +63,9 @@ def with_longest_match(pattern: str) -> str:
     PostgreSQL takes the longest match, and RE2 the first alternative that matches. They agree if the longer words come
     first, or if no two alternatives can start with the same character.
     """
-    ordered = _LITERAL_GROUP.sub(lambda words: "|".join(sorted(words[0].split("|"), key=len, reverse=True)), pattern)
+    ordered = _LITERAL_GROUP.sub(_longest_first, pattern)
     atoms = _ATOM.findall(_LITERAL_GROUP.sub("x", pattern))
+    _refuse_competing_groups(_ATOM.findall(ordered))
     quantifiers = "".join("?" if atom == "?" else "*" if _QUANTIFIER.fullmatch(atom) else " " for atom in atoms).split()
     if len({len(quantifier) for quantifier in quantifiers}) > 1:
         raise unsupported("a regular expression with both greedy and non-greedy quantifiers")
@@ -76,6 +79,28 @@ def with_longest_match(pattern: str) -> str:
             _require_distinct(groups.pop())
             groups = groups or [[]]
     return ordered
+
+
+def _longest_first(group: re.Match[str]) -> str:
+    """Sort plain words. If more follows, a shorter word could give the longer match, so none may start another."""
+    words = sorted(group[0].split("|"), key=len, reverse=True)
+    has_prefix = any(word.startswith(other) for index, word in enumerate(words) for other in words[index + 1 :])
+    if has_prefix and group.string[group.end() :].strip(")$"):
+        raise _ambiguous()
+    return "|".join(words)
+
+
+def _refuse_competing_groups(atoms: list[str]) -> None:
+    """Refuse ``a?(ab)?``, in which RE2's greedy first part takes a character that the optional group needs."""
+    starts = []
+    for index, atom in enumerate(atoms):
+        if atom.startswith("("):
+            starts.append(index)
+        elif atom == ")" and starts:
+            start = starts.pop()
+            is_optional = atoms[index + 1 : index + 2] in (["?"], ["*"])
+            if is_optional and start > 1 and _QUANTIFIER.fullmatch(atoms[start - 1]) and atoms[start - 2] != ")":
+                _require_distinct([atoms[start - 2], _first_character(atoms[start + 1 : start + 3])])
 
 
 def _first_character(atoms: list[str]) -> str:
@@ -99,10 +124,14 @@ def _require_distinct(starts: list[str]) -> None:
     except re.error:
         matched = []
     if len(matched) < len(starts) or sum(map(len, matched)) > len(set().union(*matched)):
-        raise unsupported(
-            "extracting or replacing alternatives that can start with the same character",
-            "DuckDB's regexp_extract() takes the first alternative that matches.",
-        )
+        raise _ambiguous()
+
+
+def _ambiguous() -> PostgresError:
+    return unsupported(
+        "extracting or replacing with alternatives that can start with the same character",
+        "DuckDB's regexp_extract() takes the first alternative that matches.",
+    )
 
 
 def replacement(text: str) -> str:

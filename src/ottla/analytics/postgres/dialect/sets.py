@@ -82,15 +82,17 @@ def _table(table: Node, builder: Builder, *, has_star: bool) -> Node:
 
 
 def _series(table: Node, builder: Builder) -> Node:
-    """Return the series with PostgreSQL's type: ``integer`` for small literals, and ``timestamptz`` for dates."""
+    """Return the series with PostgreSQL's type: ``integer`` for such bounds, and ``timestamptz`` for dates."""
     call = table["function"]
     arguments = arguments_of(call)
-    literals = [argument.get("literal", {}) for argument in arguments]
-    if not all(literal.get("kind") == "INTEGER" and len(literal["text"]) < 10 for literal in literals):
-        bounds = [builder.parser.expression("series_bound($bound)", bound=bound) for bound in arguments[:2]]
-        return table | {"function": with_arguments(call, [*bounds, *arguments[2:]])}
+    if len(arguments) < 2:
+        return table
+    parser = builder.parser
+    bounds = [parser.expression("series_bound($bound)", bound=bound) for bound in arguments[:2]]
+    series = table | {"function": with_arguments(call, [*bounds, *arguments[2:]]), "column_name_alias": ["_value"]}
     others = ", ordinality" if table["with_ordinality"] == "WITH_ORDINALITY" else ""
-    outer: Node = builder.parser.query(f"FROM (SELECT CAST(n AS INT4){others} FROM t)")["from_table"]  # noqa: S608
-    query = outer["subquery"]["node"] | {"from_table": table | {"column_name_alias": ["n"]}}
+    template = f"FROM (SELECT series_value(_value, $low, $high){others})"
+    outer: Node = parser.query(template, low=arguments[0], high=arguments[1])["from_table"]
+    query = outer["subquery"]["node"] | {"from_table": series | {"alias": "_series"}}
     names = {"alias": table["alias"], "column_name_alias": table["column_name_alias"]}
     return outer | names | {"subquery": outer["subquery"] | {"node": query}}

@@ -1,16 +1,24 @@
 """Translates the tree of a query, node by node and children first."""
 
+import re
 from collections.abc import Mapping
-from functools import partial
 from typing import Final
 
 from ottla.analytics.postgres.dialect.aggregates import translate_aggregate
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
 from ottla.analytics.postgres.dialect.calls import translate_call
-from ottla.analytics.postgres.dialect.casts import translate_cast, translate_number, translate_type, with_typed_literals
+from ottla.analytics.postgres.dialect.casts import (
+    translate_cast,
+    translate_number,
+    translate_type,
+    with_compared_literals,
+    with_typed_literals,
+)
 from ottla.analytics.postgres.dialect.names import has_star
+from ottla.analytics.postgres.dialect.rows import joined, with_compared_fields
 from ottla.analytics.postgres.dialect.sets import with_sets
 from ottla.analytics.postgres.dialect.spelling import SPELLINGS
+from ottla.analytics.postgres.dialect.stars import with_star_columns
 from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
 from ottla.analytics.postgres.statements.trees import (
     Node,
@@ -21,8 +29,9 @@ from ottla.analytics.postgres.statements.trees import (
     with_arguments,
 )
 
-# These can give a DECIMAL(38, 18).
-_QUOTIENT_SOURCES: Final = ("/", "avg", "numeric", "decimal")
+# These can give a DECIMAL of 38 digits.
+_WIDE_DECIMALS: Final = ("/", "*", "sum", "avg", "round", "trunc", "numeric", "decimal")
+_VALUES_COLUMN: Final = re.compile(r"col\d+")
 
 
 def translate(tree: Node, parser: Parser, values: Mapping[str, object] | None = None) -> Node:
@@ -31,14 +40,26 @@ def translate(tree: Node, parser: Parser, values: Mapping[str, object] | None = 
     ``values`` are those of the parameters, by number. Name the columns first, with ``with_column_names``.
     """
     builder = Builder(parser, values or {})
-    names = {
-        str(node.get("function_name") or node.get("type_name") or node.get("class")).lower() for node in nodes(tree)
-    }
+    names = set(map(_name, nodes(tree)))
     if "jsonb" in names:
         _refuse_order_of_jsonb(tree)
-    tree = transform(tree, _prepared)
-    tree = transform(tree, partial(with_sets, builder=builder, has_star="star" in names))
-    return transform(tree, _Translation(builder, has_quotients=not names.isdisjoint(_QUOTIENT_SOURCES)).node)
+    renames_values = not any(map(_VALUES_COLUMN.fullmatch, names))
+
+    def restructured(node: Node) -> Node:
+        node = with_compared_fields(_with_jsonb_index(_prepared(node), parser), parser)
+        node = with_star_columns(node, parser, renames_values=renames_values)
+        return with_sets(node, builder, has_star="star" in names)
+
+    tree = transform(tree, restructured)
+    return transform(tree, _Translation(builder, has_wide_decimals=not names.isdisjoint(_WIDE_DECIMALS)).node)
+
+
+def _name(node: Node) -> str:
+    """Return the name of a function, a type or a column, and otherwise the class of the node."""
+    match node:
+        case {"function_name": name} | {"type_name": name} | {"column_names": [*_, name]} | {"class": name}:
+            return str(name).lower()
+    return ""
 
 
 def _refuse_order_of_jsonb(tree: Node) -> None:
@@ -55,8 +76,17 @@ def _refuse_order_of_jsonb(tree: Node) -> None:
             raise unsupported("the order of jsonb values", "Extract the value with ->>, and cast it.")
 
 
+def _with_jsonb_index(node: Node, parser: Parser) -> Node:
+    if node.get("function_name") in (SPELLINGS["->"], "->>"):
+        match arguments_of(node):
+            case [document, key] if _is_jsonb(document) and string_literal(key) is None:
+                indexed = parser.expression("indexed_document($document, $key)", document=document, key=key)
+                return with_arguments(node, [indexed, key])
+    return node
+
+
 def _is_jsonb(node: Node) -> bool:
-    while node.get("function_name") in (SPELLINGS["->"], SPELLINGS["#>"]):
+    while node.get("function_name") in (SPELLINGS["->"], SPELLINGS["#>"], "indexed_document"):
         node = arguments_of(node)[0]
     return node["class"] == "CAST" and str(node["type_expr"]["type_name"]).lower() == "jsonb"
 
@@ -71,15 +101,15 @@ def _prepared(node: Node) -> Node:
 
 
 class _Translation:
-    def __init__(self, builder: Builder, *, has_quotients: bool) -> None:
+    def __init__(self, builder: Builder, *, has_wide_decimals: bool) -> None:
         self._builder = builder
-        self._has_quotients = has_quotients
+        self._has_wide_decimals = has_wide_decimals
 
     def node(self, node: Node) -> Node:
         match node:
             case {"type": "DESCENDING", "null_order": "ORDER_DEFAULT"}:
                 return node | {"null_order": "NULLS FIRST"}
-            case {"type": "SET_OPERATION_NODE", "children": queries} if self._has_quotients:
+            case {"type": "SET_OPERATION_NODE", "children": queries} if self._has_wide_decimals:
                 return node | {"children": [self._with_branch_columns(query) for query in queries]}
             case {"class": "TYPE"}:
                 return translate_type(node)
@@ -108,7 +138,7 @@ class _Translation:
                 return self._case(node)
             case {"class": "COMPARISON" | "BETWEEN"}:
                 keys = ("left", "right") if node["class"] == "COMPARISON" else ("input", "lower", "upper")
-                return node | dict(zip(keys, with_typed_literals([node[key] for key in keys], builder), strict=True))
+                return node | dict(zip(keys, with_compared_literals([node[key] for key in keys], builder), strict=True))
         return node
 
     def _operator(self, node: Node) -> Node:
@@ -141,8 +171,8 @@ class _Translation:
 
     def _branches(self, branches: list[Node]) -> list[Node]:
         """Narrow the decimals that get a common type. For more than 38 digits, DuckDB would round the fractions."""
-        computed = [branch for branch in branches if not is_constant(branch)]
-        if not self._has_quotients or len(computed) < 2:
+        literals = [branch.get("literal", {}).get("kind", "NUMERIC") for branch in branches]
+        if not self._has_wide_decimals or literals.count("NUMERIC") < 2:
             return branches
         return [self._narrowed(branch) for branch in branches]
 
@@ -191,7 +221,7 @@ class _Translation:
             return parser.expression("0 IN (0)") | {"children": [operand, *literals]}
         comparison = parser.expression("0 = 0") | {"type": node["comparison_type"], "left": operand}
         terms = [comparison | {"right": literal} for literal in literals]
-        return parser.expression("true OR true") | {"children": [*terms, parser.expression("false")]}
+        return joined("OR", terms, parser)
 
 
 def _is_plain_subscript(node: Node) -> bool:

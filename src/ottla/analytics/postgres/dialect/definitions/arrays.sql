@@ -33,3 +33,5 @@ FUNCTION series_to_array(low int4, high int4, step int4) AS generate_series(low,
 FUNCTION series_to_array(low date|timestamp|timestamptz, high, step) AS
     generate_series(pg._date_as_instant(low), pg._date_as_instant(high), step::INTERVAL);
 FUNCTION series_to_array(low, high, step) AS generate_series(low, high, step);
+FUNCTION series_value(x, low int4, high int4) AS x::INTEGER;
+FUNCTION series_value(x, low, high) AS x;

@@ -19,18 +19,33 @@ FUNCTION _for_decimal(x) AS x;
 FUNCTION _for_integer(x text) AS
     if(regexp_matches(x, '^[\s+-]*\d*[.eE]'), error('invalid input syntax for type integer: "' || x || '"'), x);
 FUNCTION _for_integer(x) AS x;
-FUNCTION _for_instant(x text) AS
-    if(regexp_matches(x, '^\s*\d\d?\D'), error('write the date "' || x || '" as YYYY-MM-DD'), x);
+FUNCTION _for_bytea(x text) AS if(starts_with(x, '\x'), unhex(x[3:]), if(contains(x, '\'), x::BLOB, encode(x)));
+FUNCTION _for_bytea(x) AS x;
+FUNCTION _for_time(x timestamptz) AS x::TIMESTAMP;
+FUNCTION _for_time(x) AS x;
+-- DuckDB takes the first number for the year, and PM or CET for the name of a zone.
+FUNCTION _for_instant(x text) AS CASE
+    WHEN regexp_matches(x, '^\s*\d\d?\D') THEN error('write the date "' || x || '" as YYYY-MM-DD')
+    WHEN regexp_matches(x, ':[\d.]+ *[A-Za-z][\w:+-]*\s*$') AND NOT regexp_matches(x, '\d *(Z|UTC|GMT)\s*$')
+        THEN error('write the time "' || x || '" with 24 hours, and with an offset or a zone such as Europe/Oslo')
+    ELSE x
+END;
 FUNCTION _for_instant(x) AS x;
 -- PostgreSQL ignores an offset, and DuckDB converts to UTC.
 FUNCTION _for_local_time(x text) AS regexp_replace(pg._for_instant(x), '(:[\d.]+) ?[+-][\d:]+$', '\1');
 FUNCTION _for_local_time(x) AS x;
 
 -- A literal with the type of another operand.
+FUNCTION _number_like(other real, string, number) AS number::FLOAT;
 FUNCTION _number_like(other number, string, number) AS number;
 FUNCTION _number_like(other, string, number) AS cast_to_type(string, other);
 FUNCTION _time_like(other date|timestamp, string) AS cast_to_type(pg._for_local_time(string), other);
+FUNCTION _time_like(other timestamptz, string) AS pg._for_instant(string)::TIMESTAMPTZ;
 FUNCTION _time_like(other, string) AS cast_to_type(string, other);
+FUNCTION _bytes_like(other bytea, string) AS pg._for_bytea(string);
+FUNCTION _bytes_like(other, string) AS cast_to_type(string, other);
+FUNCTION _fraction_like(other real, number) AS number::DOUBLE;
+FUNCTION _fraction_like(other, number) AS number;
 FUNCTION _array_like(other array, string, items) AS pg._elements_like(other[1], items);
 FUNCTION _array_like(other, string, items) AS pg._json_like(other, string);
 FUNCTION _elements_like(element numeric, items) AS pg._numeric_array(items);
@@ -55,6 +70,7 @@ FUNCTION _scalar_text(x interval) AS regexp_replace(
     regexp_replace(replace(x::VARCHAR, 'month', 'mon'), '(-1 (year|mon|day))\b', '\1s', 'g'),
     '(-\d+ \w+ )(\d)', '\1+\2', 'g'
 );
+FUNCTION _scalar_text(x nested) AS to_json(x)::VARCHAR;
 FUNCTION _scalar_text(x) AS x::VARCHAR;
 
 FUNCTION _float_text(x, exponent_from) AS CASE
@@ -66,7 +82,7 @@ FUNCTION _float_text(x, exponent_from) AS CASE
     ELSE regexp_replace(x::VARCHAR, '\.0$', '')
 END;
 
-FUNCTION _array_text(items, element array|nested) AS items::VARCHAR;
+FUNCTION _array_text(items, element array|nested|json) AS to_json(items)::VARCHAR;
 FUNCTION _array_text(items, element) AS '{' || array_to_string(list_transform(
     list_transform(items, lambda _item: pg._scalar_text(_item)),
     lambda _text: CASE

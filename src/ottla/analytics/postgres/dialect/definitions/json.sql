@@ -53,3 +53,8 @@ FUNCTION _scalar_json(x interval|bytea) AS to_json(pg._scalar_text(x));
 FUNCTION _scalar_json(x float) AS if(isfinite(x), pg._scalar_text(x)::JSON, to_json(pg._scalar_text(x)));
 FUNCTION _scalar_json(x numeric) AS pg._scalar_text(x)::JSON;
 FUNCTION _scalar_json(x) AS to_json(x);
+FUNCTION _json_member(key, value) AS to_json(pg._output(key)) || ':' || coalesce(pg.to_json(value), 'null');
+-- To an index, a scalar of jsonb is an array of one element.
+FUNCTION indexed_document(document, key integer) AS
+    if(json_type(document) IN ('ARRAY', 'OBJECT'), document, ('[' || document || ']')::JSON);
+FUNCTION indexed_document(document, key) AS document;

@@ -53,9 +53,10 @@ FUNCTION _checked_shift(n, bits) AS if(n < 0 OR n >= bits, error('the shift is n
 
 FUNCTION round(x float) AS round_even(x::DOUBLE, 0);
 FUNCTION round(x integer) AS x::DOUBLE;
-FUNCTION round(x integer, places) AS round(x::DECIMAL(20, 0), places);
+FUNCTION round(x exact, places) AS pg._with_places(round(pg._numeric(x), places), places);
 FUNCTION trunc(x integer|real) AS trunc(x::DOUBLE);
-FUNCTION trunc(x integer, places) AS trunc(x::DECIMAL(20, 0), places);
+FUNCTION trunc(x exact, places) AS pg._with_places(trunc(pg._numeric(x), places), places);
+FUNCTION _with_places(x, places) AS cast_to_type(x, round(0::DECIMAL(38, 37), places));
 FUNCTION ceil(x integer|real) AS ceil(x::DOUBLE);
 FUNCTION ceil(x numeric) AS ceil(x * 1.0);
 FUNCTION floor(x integer|real) AS floor(x::DOUBLE);
