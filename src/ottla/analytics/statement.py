@@ -89,8 +89,8 @@ class Statement:
 
     def fall_back_to_doubles(self, error: duckdb.Error) -> bool:
         """Return True if inferred decimals may have caused an overflow, and are doubles from now on."""
-        is_of_decimals = "DECIMAL" in str(error) or "HUGEINT" in str(error)  # DuckDB sums decimals as HUGEINT.
-        if self.reads_doubles or not self.has_fractions or not is_of_decimals:
+        may_be_of_decimals = "DECIMAL" in str(error) or "Overflow" in str(error)  # A sum does not name its type.
+        if self.reads_doubles or not self.has_fractions or not may_be_of_decimals:
             return False
         self.reads_doubles = True
         return True
