@@ -31,7 +31,9 @@ MODULES: dict[str, dict[str, bool]] = {
     # The loops over records.
     "records/scan": {"boundscheck": False, "wraparound": False, "initializedcheck": False},
     "records/columns": {},
-    "analytics/decoding/json_scan": {"wraparound": False},
+    "formats/values/json_scan": {"wraparound": False},
+    "formats/values/avro_scan": {"wraparound": False},
+    "sql/columnar/loops": {"wraparound": False},
     # The steps that a broker takes for each request.
     "wire/compiled_codec": {"boundscheck": False, "wraparound": False},
     "wire/frame": {},
@@ -54,7 +56,9 @@ MODULES: dict[str, dict[str, bool]] = {
 OPTIMIZATIONS = {
     "records/scan": ["-O2"],
     "records/columns": ["-O2"],
-    "analytics/decoding/json_scan": ["-O3"],
+    "formats/values/json_scan": ["-O3"],
+    "formats/values/avro_scan": ["-O2"],
+    "sql/columnar/loops": ["-O2"],
     "wire/compiled_codec": ["-O2"],
 }
 """In place of -O1, which takes half the time to compile. The other modules mostly call Python, and gain nothing."""

@@ -104,8 +104,6 @@ VAGUE_WORDS_ALLOWED = {
     "connect/connectors/debezium/snapshot_queue.py": {"mark", "doubt"},
     # ``Placeholders.mark``, which the sinks have too.
     "connect/connectors/debezium/comparison/rules.py": {"mark"},
-    # Punctuation marks, and the pieces into which it cuts a text.
-    "analytics/decoding/json_scan.py": {"mark", "piece", "pieces"},
 }
 _CAMEL_CASE_BOUNDARY = re.compile(r"(?<=[a-z])(?=[A-Z])")
 FUNCTION_LINES_MAX = 70

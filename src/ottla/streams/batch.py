@@ -4,10 +4,11 @@ import gc
 import sys
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
+from contextlib import suppress
 from itertools import groupby, repeat
 from math import ceil
 from types import FunctionType, ModuleType
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
 from msgspec import Struct
 
@@ -143,6 +144,49 @@ class Input(Struct, frozen=True):
     def offset_at(self, index: int) -> int:
         """Return the position of a consumer that has processed the records before ``index``."""
         return self.offsets[index] if index < len(self.offsets) else self.next_offset
+
+
+class Columns(Protocol):
+    """Valid records in the columns of an engine, such as Arrow. Only the operator behind their source knows which."""
+
+    def part(self, indexes: slice) -> "Columns": ...
+
+    def event_times(self) -> list[int]:
+        """Return what the source's ``timestamp`` extracts from each value."""
+        ...
+
+
+ReadColumns = Callable[[Input, int], Columns | None]
+"""Takes records, and how many their task has read since it last caught up. Returns None unless all can be deserialized,
+have a value, and have a valid event time."""
+
+
+class Deferred(Sequence[Any]):
+    """The keys or the values of a batch that has ``columns``. They are deserialized only if an operator uses them."""
+
+    def __init__(self, serialized: list[bytes | None], serde: Serde, columns: Columns | None = None) -> None:
+        self.serialized = serialized
+        self.columns = columns
+        self._serde = serde
+
+    def __len__(self) -> int:
+        return len(self.serialized)
+
+    def __getitem__(self, index: Any) -> Any:
+        if isinstance(index, slice):
+            return Deferred(self.serialized[index], self._serde, self.columns and self.columns.part(index))
+        data = self.serialized[index]
+        return None if data is None else self._serde.deserialize(data)
+
+    def __iter__(self) -> Iterator[Any]:
+        if isinstance(self._serde, BulkSerde):
+            with suppress(Exception):
+                return iter(convert_present(self._serde.deserialize_all, self.serialized))
+        return map(self.__getitem__, range(len(self)))
+
+
+class Serialized(list[bytes | None]):
+    """The keys or the values of a batch, as the sink that gets them next would serialize them."""
 
 
 class Output(Struct, frozen=True):

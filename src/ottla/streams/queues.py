@@ -11,7 +11,7 @@ from bisect import bisect_left
 from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, cast
 
 from ottla.formats.framing import Part, has_schema_header
 from ottla.formats.serdes import BYTES, STRING, Serde
@@ -20,6 +20,7 @@ from ottla.services.errors import is_bad_record
 from ottla.streams.batch import (
     Batch,
     BulkSerde,
+    Deferred,
     Headers,
     HeaderSerde,
     Input,
@@ -76,6 +77,8 @@ class InputQueue:
         """The index and the error of each bad record in the first input."""
         self._taken = 0
         self._future = future
+        self.backlog_records = 0
+        """How many records were deserialized since the task last caught up."""
         self.undated = 0
         """How many of the last added records are tombstones whose timestamps depend on the next record."""
 
@@ -214,9 +217,20 @@ class InputQueue:
                 raise error
             errors.setdefault(index, error)
 
-        keys = _deserialized(source.key, records.keys, records.headers, "key", on_error)
-        values = _deserialized(source.value, records.values, records.headers, "value", on_error)
-        timestamps = self._event_times(records, values, on_error)
+        columns = None if source.read_columns is None else source.read_columns(records, self.backlog_records)
+        self.backlog_records += len(records.offsets)
+        extract = source.timestamp
+        if columns is None:
+            keys = _deserialized(source.key, records.keys, records.headers, "key", on_error)
+            values = _deserialized(source.value, records.values, records.headers, "value", on_error)
+            extracted = (
+                None if extract is None else _converted(lambda value: timestamp_ms(extract(value)), values, on_error)
+            )
+        else:
+            keys = cast("list[Any]", Deferred(records.keys, source.key))
+            values = cast("list[Any]", Deferred(records.values, source.value, columns))
+            extracted = None if extract is None else columns.event_times()
+        timestamps = self._event_times(records, extracted)
         for index in _erasures(records):
             errors.setdefault(index, ERASURE)
         self._errors = deque(sorted(errors.items()))
@@ -225,11 +239,11 @@ class InputQueue:
         self._batch = Batch(keys, values, timestamps, headers, records.offsets)
         return self._batch
 
-    def _event_times(self, records: Input, values: list[Any], on_error: Callable[[int, Exception], None]) -> list[int]:
+    def _event_times(self, records: Input, extracted: list[Any] | None) -> list[int]:
         timestamps = records.timestamps
         undated: list[int] = []
-        if (extract := self._source.timestamp) is not None:
-            extracted = timestamps = _converted(lambda value: timestamp_ms(extract(value)), values, on_error)
+        if extracted is not None:
+            timestamps = extracted
             if has_null(extracted):
                 undated = [index for index, timestamp in enumerate(extracted) if timestamp is None]
             for index in undated:

@@ -237,7 +237,11 @@ class Task:
                     left -= self._work(min(left, batch_records_max or left), awaited)
                     if time.monotonic() >= ends_at:
                         break
-                if self.holds.is_advance_due or (not lags and not self.can_process()):
+                is_caught_up = not lags and not self.can_process()
+                if is_caught_up:
+                    for queue in self._queues.values():
+                        queue.backlog_records = 0
+                if self.holds.is_advance_due or is_caught_up:
                     self._catch_up(max(1, min(left, batch_records_max or left)))
         except Interrupted:
             topics = ", ".join(f"{topic}-{self.partition}" for topic in self._queues)

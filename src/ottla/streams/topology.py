@@ -13,7 +13,7 @@ from msgspec import Struct
 
 from ottla.formats.serdes import Serde
 from ottla.model.internal_topics import is_unannounced
-from ottla.streams.batch import Batch
+from ottla.streams.batch import Batch, ReadColumns
 from ottla.streams.errors import TopologyError
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.stores import StoreSpec
@@ -99,6 +99,8 @@ class Source(Node, kw_only=True, eq=False):
     """If it is set, ``topics`` are those that match. Until any is known, its text stands in for them."""
     origins: Mapping[str, str] = {}
     """If its topics are repartitioned inputs, the input topic of each (``streams/partitioning``)."""
+    read_columns: ReadColumns | None = None
+    """A batch that it reads has ``Deferred`` keys and values. The source must have one child, which expects that."""
 
 
 Matches = dict[Source, tuple[str, ...]]

@@ -13,7 +13,8 @@ from msgspec.structs import replace
 
 from analytics.decoding.topics import Table, batches
 from harness import seeds
-from ottla.analytics.decoding import TopicDecoder, WiderColumnsError, json_scan
+from ottla.analytics.decoding import TopicDecoder, WiderColumnsError
+from ottla.formats.values import json_scan
 from ottla.analytics.decoding.columns import UNKNOWN, declared_type, to_arrow
 from ottla.analytics.decoding.inference import widen
 from ottla.analytics.decoding.json_rows import JsonRows, read_flat

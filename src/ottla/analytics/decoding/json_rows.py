@@ -18,7 +18,6 @@ import msgspec
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ottla.analytics.decoding import json_scan
 from ottla.analytics.decoding.arrays import build_array
 from ottla.analytics.decoding.columns import to_arrow, value_columns
 from ottla.analytics.decoding.records import Records
@@ -26,6 +25,7 @@ from ottla.analytics.decoding.vectorized import from_text
 from ottla.formats.detection.detector import JSON_ERRORS
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType, Kind
+from ottla.formats.values import json_scan
 from ottla.records.columns import has_null
 
 _CHECKED: Final[Mapping[Kind, Any]] = {

@@ -38,16 +38,18 @@ def emit(source: FunctionSource, expressions: Sequence[ir.Expression], columns: 
 
     An expression that fails is None, and is reported to ``source.on_error``. A result may be one of ``columns``.
     """
-    # The size of each result is paid for, apart from one copy of each column: a long list could multiply a large value.
-    first = {part: index for index, part in reversed(list(enumerate(expressions))) if isinstance(part, ir.Column)}
-    free = set(first.values())
-    copies = {index for index, part in enumerate(expressions) if index not in free and has_any_size(part.type)}
+    copies = _copies(expressions)
     budget = Budget() if _needs_budget(expressions, len(copies)) else None
     if budget is not None:
         source.line(f"{source.bind(budget)}.left = {ROW_BUDGET}")
     inputs: _Names = {part: columns[part.index] for part in _inputs(expressions) if isinstance(part, ir.Column)}
     compiler = _Compiler(Writer(source, budget), inputs, _Folding())
     return [compiler.isolated(part, is_copy=index in copies).text for index, part in enumerate(expressions)]
+
+
+def is_metered(expressions: Sequence[ir.Expression]) -> bool:
+    """Return True if a clause has a budget for each row, which large values can exceed."""
+    return _needs_budget(expressions, len(_copies(expressions)))
 
 
 def row_function(
@@ -72,6 +74,13 @@ def constants(expressions: Sequence[ir.Expression], *, may_wrap: bool = False) -
         if errors:
             raise SqlError(errors[0])
     return values
+
+
+def _copies(expressions: Sequence[ir.Expression]) -> set[int]:
+    """Return the results whose size is paid for. One copy of each column is free: a list could multiply a value."""
+    first = {part: index for index, part in reversed(list(enumerate(expressions))) if isinstance(part, ir.Column)}
+    free = set(first.values())
+    return {index for index, part in enumerate(expressions) if index not in free and has_any_size(part.type)}
 
 
 def _inputs(expressions: Sequence[ir.Expression]) -> list[_Input]:

@@ -98,6 +98,11 @@ class States:
         """Write the statements that add a row to a state. ``items`` has an assignable expression for each item."""
         self._emit_updates(source, [accumulator.add for accumulator in self._accumulators], items, columns)
 
+    def emit_merge(self, source: FunctionSource, items: Sequence[str], later: Sequence[str]) -> None:
+        """Write the statements that add the state of later rows to a state. Each has an expression for each item."""
+        for index, accumulator in enumerate(self._accumulators, self._first):
+            source.line(f"{items[index]} = {source.bind(accumulator.merge)}({items[index]}, {later[index]})")
+
     def subtraction(self) -> Callable[[State, Row], State]:
         """Return the function that undoes ``add``, for the old row of a table."""
         return self._updating([accumulator.subtract for accumulator in self._accumulators])
@@ -132,8 +137,8 @@ class States:
 
     def _compile_merge(self) -> Callable[[State, Sequence[Any]], State]:
         source = FunctionSource(self._environment.on_error)
-        for index, accumulator in enumerate(self._accumulators, self._first):
-            source.line(f"earlier[{index}] = {source.bind(accumulator.merge)}(earlier[{index}], later[{index}])")
+        indexes = range(self.length)
+        self.emit_merge(source, [f"earlier[{index}]" for index in indexes], [f"later[{index}]" for index in indexes])
         source.line("return earlier")
         return source.compile("earlier", "later")
 

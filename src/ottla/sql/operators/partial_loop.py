@@ -20,7 +20,7 @@ is looked up without a tuple.
 
 from collections.abc import Callable, Sequence
 from contextlib import ExitStack
-from functools import cached_property
+from functools import cached_property, partial
 from itertools import count, repeat
 from operator import attrgetter
 from typing import Any
@@ -56,10 +56,12 @@ Loop = Callable[[Context, Batch, list[Partial], dict[Any, Partial], EnterPane], 
 """Adds a batch to the partial states that are held, of which it also gets each key's latest. Returns the row count."""
 _EmitRow = Callable[[FunctionSource, ExitStack], tuple[list[str], list[str]]]
 """Writes the statements for one record. Returns the variables of a row's group, and those of its columns."""
+_EmitUpdate = Callable[[FunctionSource, Sequence[str], Sequence[str]], None]
+"""Writes the statements that update the items of a state with these columns."""
 
 
 class PartialLoops:
-    """The generated functions of one aggregation. The loops are compiled on first use: a quiet query needs neither."""
+    """The generated functions of one aggregation. The loops are compiled on first use: a quiet query needs none."""
 
     def __init__(self, chain: Chain, states: States, on_error: OnError, *, has_windows: bool) -> None:
         self.states = states
@@ -73,12 +75,17 @@ class PartialLoops:
     @cached_property
     def add_records(self) -> Loop:
         """The loop over the input of the chain."""
-        return self._compile(self._emit_chain)
+        return self._compile(self._emit_chain, self.states.emit_add)
 
     @cached_property
     def add_rows(self) -> Loop:
         """The loop over the results of ``select``."""
-        return self._compile(self._emit_selected)
+        return self._compile(partial(self._emit_unpacked, self.states.width), self.states.emit_add)
+
+    @cached_property
+    def add_states(self) -> Loop:
+        """The loop over records whose values are states."""
+        return self._compile(partial(self._emit_unpacked, self.states.length), self.states.emit_merge)
 
     def as_batch(self, partials: Sequence[Partial]) -> Batch:
         """Return a record for each partial state."""
@@ -89,7 +96,7 @@ class PartialLoops:
         headers = [partial.headers for partial in partials]
         return Batch(keys, states, timestamps, headers if any(headers) else None)
 
-    def _compile(self, emit_row: _EmitRow) -> Loop:
+    def _compile(self, emit_row: _EmitRow, emit_update: _EmitUpdate) -> Loop:
         source = FunctionSource(self._on_error)
         source.line("pane, pane_from, pane_until, rows = None, 0, 0, 0")
         headers = f"batch.headers or {source.bind(repeat)}(())"
@@ -103,7 +110,7 @@ class PartialLoops:
                     source.line("pane, pane_from, pane_until = enter_pane(timestamp)")
             with source.block("try"):
                 self._emit_lookup(source, group)
-                self.states.emit_add(source, [f"group.{field}" for field in self._fields], columns)
+                emit_update(source, [f"group.{field}" for field in self._fields], columns)
                 source.line("group.headers = headers")
             with source.block("except Exception as error"):
                 source.line("context.fail(batch, index, error)")
@@ -117,8 +124,8 @@ class PartialLoops:
         source.line(f"if {any_null(group)}: {keyless}")
         return group, columns
 
-    def _emit_selected(self, source: FunctionSource, _: ExitStack) -> tuple[list[str], list[str]]:
-        return unpack(source, "key", len(self._chain.group)), unpack(source, "value", self.states.width)
+    def _emit_unpacked(self, width: int, source: FunctionSource, _: ExitStack) -> tuple[list[str], list[str]]:
+        return unpack(source, "key", len(self._chain.group)), unpack(source, "value", width)
 
     def _emit_lookup(self, source: FunctionSource, group: Sequence[str]) -> None:
         """Write the statements that set ``group`` to the partial state of a row."""

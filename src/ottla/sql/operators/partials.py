@@ -9,20 +9,28 @@ A pane is a range of timestamps that are in the same windows. Three rules keep t
 See docs/design/sql.md#partial-aggregation.
 """
 
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from msgspec import Struct
 
+from ottla.sql.columnar.backlog import Backlog
 from ottla.sql.operators.partial_loop import Loop, Partial, PartialLoops
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.windows.definitions import FixedWindows
+
+if TYPE_CHECKING:
+    from ottla.sql.columnar.grouping import StateRows
 
 UNCOALESCED_RECORDS: Final = 256
 """How many records get an update of their own after each commit or pause, before updates are merged."""
 PARTIAL_KEYS_MAX: Final = 50_000
 PARTIAL_ROWS_MAX: Final = 500_000
 """Partial states are sent on when there are this many, or they have this many rows."""
+RUN_ROWS_MIN: Final = 128
+"""Fewer consecutive rows of one pane are added faster one by one than in columns."""
+RUNS_MAX: Final = 64
+"""How many runs wait in columns before they are merged. Each may keep the arrays of its whole batch in memory."""
 
 
 class Partials(Struct):
@@ -31,6 +39,10 @@ class Partials(Struct):
     held: list[Partial] = []
     latest: dict[Any, Partial] = {}
     """The newest partial state of each key."""
+    in_columns: list["StateRows"] = []
+    """Later rows, all in one pane, that are still to be added to these states."""
+    pane: range | None = None
+    """With windows, the timestamps that may join the rows ``in_columns``."""
     rows: int = 0
     """How many rows were added since the last flush."""
     lagging: set["PartialAggregate"] = set()
@@ -54,7 +66,9 @@ class PartialAggregate(Operator):
         *,
         shared: Partials | None = None,
         closes_at_once: bool = False,
+        backlog: Backlog | None = None,
     ) -> None:
+        self._backlog = backlog
         self._loops = loops
         self._windows = windows
         self._context = context
@@ -72,6 +86,12 @@ class PartialAggregate(Operator):
     def process(self, batch: Batch) -> None:
         context = self._context
         has_future_records = self._windows is not None and context.future_records(batch)
+        in_columns = None if self._backlog is None or has_future_records else self._backlog.state_rows(batch)
+        if in_columns is not None and self._partials.rows + len(in_columns) > UNCOALESCED_RECORDS:
+            for index in in_columns.keyless:
+                context.drop("null key", batch, [index])
+            self._add_columns(in_columns)
+            return
         if self._partials.rows > UNCOALESCED_RECORDS and not has_future_records:
             self._add(self._loops.add_records, batch)
             return
@@ -90,6 +110,7 @@ class PartialAggregate(Operator):
             self.flush()
 
     def flush(self) -> None:
+        self._leave_columns()
         self._forward_partials()
         self._partials.rows = 0
         self._partials.lagging.clear()
@@ -97,15 +118,75 @@ class PartialAggregate(Operator):
     def close(self) -> None:
         # Any rows that are left are not committed, and all tasks will read theirs again.
         self._take_partials()
+        self._partials.in_columns.clear()
         self._partials.lagging.discard(self)
 
     def _add(self, loop: Loop, batch: Batch) -> None:
+        self._leave_columns()
+        self._partials.rows += self._run(loop, batch)
+        self._forward_if_due()
+
+    def _run(self, loop: Loop, batch: Batch) -> int:
+        return loop(self._context, batch, self._partials.held, self._partials.latest, self._enter_pane)
+
+    def _add_columns(self, rows: "StateRows") -> None:
+        """Keep runs of rows in columns. After each run that is too short, twice as many rows are added one by one."""
+        partials = self._partials
+        start = 0
+        singles = RUN_ROWS_MIN
+        while start < len(rows):
+            pane, end = self._run_from(rows, start)
+            if end - start >= RUN_ROWS_MIN or end == len(rows):
+                if pane != partials.pane:
+                    self._leave_columns()
+                partials.pane = pane
+                partials.in_columns.append(rows.part(start, end))
+                singles = RUN_ROWS_MIN
+            else:
+                end = min(start + singles, len(rows))
+                self._leave_columns()
+                self._run(self._loops.add_states, rows.part(start, end).as_batch())
+                singles *= 2
+            start = end
+        partials.rows += len(rows)
+        # The states are forwarded after the same batch as without columns, so they must be counted near the limit.
+        if len(partials.in_columns) > RUNS_MAX or self._states_at_most() >= PARTIAL_KEYS_MAX:
+            self._merge_columns()
+        if self._states_at_most() >= PARTIAL_KEYS_MAX:
+            self._leave_columns()
+        self._forward_if_due()
+
+    def _run_from(self, rows: "StateRows", start: int) -> tuple[range | None, int]:
+        """Return the pane of a row, and the index of the next row that is outside it, is late or closes a window."""
+        if self._windows is None:
+            return None, len(rows)
+        timestamp = rows.timestamp(start)
+        if not self._late_before <= timestamp < self._closing_timestamp:
+            return None, start
+        _, from_ms, until_ms = self._enter_pane(timestamp)
+        pane = range(from_ms, until_ms)
+        return pane, rows.end_of_range(start, pane)
+
+    def _states_at_most(self) -> int:
+        return len(self._partials.held) + sum(map(len, self._partials.in_columns))
+
+    def _merge_columns(self) -> None:
+        if runs := self._partials.in_columns:
+            runs[:] = [runs[0].merged(runs[1:])]
+
+    def _leave_columns(self) -> None:
+        """Add the rows that are kept in columns to the partial states."""
+        self._merge_columns()
+        if self._partials.in_columns:
+            self._run(self._loops.add_states, self._partials.in_columns.pop().as_batch())
+
+    def _forward_if_due(self) -> None:
         partials = self._partials
         partials.lagging.add(self)
-        partials.rows += loop(self._context, batch, partials.held, partials.latest, self._enter_pane)
         if len(partials.held) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
             self.flush()
         elif self._holds_closing_row and self._closes_at_once:
+            self._leave_columns()
             self._forward_partials()
 
     def _forward_each(self, rows: Batch) -> None:

@@ -14,6 +14,8 @@ from msgspec.structs import replace
 from ottla.formats.serdes import BYTES, Serde
 from ottla.sql.codegen.expressions import row_function
 from ottla.sql.codegen.overflow import FailOnOverflow, WarnOnOverflow
+from ottla.sql.columnar.backlog import Backlog
+from ottla.sql.columnar.rule import columnar_plan
 from ottla.sql.formats.internal import INTERNAL, row_serde
 from ottla.sql.operators import analytics, bounded, group_values, index_join, late_rows, over, ties, toast, topics
 from ottla.sql.operators.aggregates import States, append_timestamps, depends_on_order, groups_by_record_key, windows_of
@@ -41,7 +43,7 @@ from ottla.streams.operators.context import Context
 from ottla.streams.operators.stateless import transform
 from ottla.streams.operators.table_lookup import JoinWarnings, backdate
 from ottla.streams.runtime.settings import TASK_IDLE
-from ottla.streams.topology import Node, Topology, walk
+from ottla.streams.topology import Node, Source, Topology, walk
 from ottla.streams.windows.definitions import Session
 
 _JOIN_KINDS = {"INNER": JoinKind.INNER, "LEFT": JoinKind.LEFT, "RIGHT": JoinKind.LEFT, "FULL": JoinKind.OUTER}
@@ -86,7 +88,10 @@ def build_query(query: Query, topology: Topology, environment: Environment) -> B
     is_joined = environment.keeps_versions
     if query.plan.coalesce and not query.plan.merges_updates:
         environment = replace(environment, keeps_versions=True)
-    built = build(query.plan, topology, environment, is_stored=query.sink is not None, is_joined=is_joined)
+    columnar = columnar_plan(query, is_joined=is_joined)
+    backlog = None if isinstance(columnar, str) else Backlog(columnar, environment.schemas)
+    is_stored = query.sink is not None
+    built = build(query.plan, topology, environment, is_stored=is_stored, is_joined=is_joined, backlog=backlog)
     if int(query.settings.get(TASK_IDLE.name, 0)) > 0:
         # An active table never counts as caught up then, so events would wait until it is a grace period ahead.
         for node in walk(topology.sources):
@@ -104,21 +109,28 @@ def topology_of(query: Query, application_id: str) -> Topology:
 
 
 def build(
-    plan: steps.Plan, topology: Topology, environment: Environment, *, is_stored: bool = False, is_joined: bool = False
+    plan: steps.Plan,
+    topology: Topology,
+    environment: Environment,
+    *,
+    is_stored: bool = False,
+    is_joined: bool = False,
+    backlog: Backlog | None = None,
 ) -> Built:
     """Add the nodes of a plan to a topology. Raises ``SqlError`` for columns that their format cannot hold.
 
     ``is_stored``: its result goes to a topic. ``is_joined``: another query joins a stream with its table.
+    ``backlog`` is its columnar path, if it has one.
     """
     if plan.fails_on_overflow:
         environment = replace(environment, on_error=FailOnOverflow(partial(_report_with_warning, environment)))
     else:
         environment = replace(environment, on_error=WarnOnOverflow(environment.on_error, environment.on_warning))
     watches = watches_of(plan, is_stored=is_stored, is_joined=is_joined)
-    builder = _Builder(plan, topology, environment, watches, is_joined=is_joined)
+    builder = _Builder(plan, topology, environment, watches, is_joined=is_joined, backlog=backlog)
     flow = builder.flow(plan.root)
     if isinstance(flow.records, Stream):
-        return Built(builder.stream(flow), endings=builder.endings)
+        return Built(builder.result(flow), endings=builder.endings)
     assert flow.records.store is not None
     current = row_of(flow.chain, environment.on_error)
     materialization = Materialization(flow.records.store.name, current, is_windowed=plan.window is not None)
@@ -150,7 +162,9 @@ class _Builder:
         watches: Mapping[int, Watch],
         *,
         is_joined: bool,
+        backlog: Backlog | None,
     ) -> None:
+        self._backlog = backlog
         self._topology = topology
         self._unordered_topics = plan.unordered_topics
         self._watches = watches
@@ -232,6 +246,22 @@ class _Builder:
             node = node.then("select", transform(batch_function(flow.chain, self._on_error)))
             node.changes_keys = flow.chain.rekeys
         return Stream(self._topology, node, key or flow.records.key_serde, value)
+
+    def result(self, flow: _Flow) -> Stream[Any, Any]:
+        """Return the rows of the plan's root, which is a stream. Those of a backlog may be serialized already."""
+        if (backlog := self._columnar_path(flow, None)) is None:
+            return self.stream(flow)
+        select = transform(_select_in_columns, backlog, batch_function(flow.chain, self._on_error))
+        return Stream(self._topology, flow.records.node.then("select", select), flow.records.key_serde, INTERNAL)
+
+    def _columnar_path(self, flow: _Flow, aggregate: steps.Aggregate | None) -> Backlog | None:
+        """If the columnar path ends in this aggregation, or else in the sink, let the source take part in it."""
+        if self._backlog is None or self._backlog.plan.aggregate is not aggregate:
+            return None
+        source = flow.records.node
+        assert isinstance(source, Source)
+        source.read_columns = self._backlog.read
+        return self._backlog
 
     def _materialize(self, step: steps.Materialize) -> _Flow:
         flow = self.flow(step.input)
@@ -348,7 +378,10 @@ class _Builder:
             # With windows, partitions whose times differ would displace each other's panes.
             shared = Partials() if topic is not None and windows is None else None
             loops = PartialLoops(flow.chain, states, self._on_error, has_windows=windows is not None)
-            operator = partial(PartialAggregate, loops, windows, shared=shared, closes_at_once=topic is None)
+            backlog = self._columnar_path(flow, step)
+            operator = partial(
+                PartialAggregate, loops, windows, shared=shared, closes_at_once=topic is None, backlog=backlog
+            )
             node = flow.records.node.then("aggregate", operator)
             node.changes_keys = changes_keys
             stream = Stream(self._topology, node, key, INTERNAL)
@@ -521,6 +554,13 @@ def _rows(records: Stream[Any, Any] | Table[Any, Any], width: int, key: steps.Ke
     """Return the flow of records whose values are rows already."""
     windowed = key is not None and key.window is not None
     return _Flow(records, Chain(head=unpacking(width), windowed=windowed), width, is_plain=True)
+
+
+def _select_in_columns(
+    backlog: Backlog, select: Callable[[Context, Batch], Batch], context: Context, batch: Batch
+) -> Batch:
+    results = backlog.results(batch)
+    return select(context, batch) if results is None else results
 
 
 def _join_warnings(step: steps.Join, environment: Environment) -> JoinWarnings:

@@ -8,6 +8,7 @@ from msgspec.structs import replace
 from ottla.runtime.slicing import time_sliced
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.security.callers import Caller
+from ottla.sql.columnar.backlog import path_text
 from ottla.sql.execution.authorization import HIDDEN_FAILURE
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.query_jobs import UPSTREAM_STALLED, QueryStatus
@@ -86,9 +87,11 @@ class QueryDescriptions:
 
     def _persistent(self, query: Query) -> Entity:
         sink, group = query.sink, self._engine.queries.application_id(query)
+        job = self._engine.queries.running.get(query.id)
+        path = path_text(query, is_joined=job is not None and job.specification.keeps_versions)
         return _description(query.id, query.text, query.plan.columns, query.settings) | {
             **_plan_fields(query.plan),
-            "executionPlan": plan_text(query.plan, sink),
+            "executionPlan": f"{plan_text(query.plan, sink)}\n{path}",
             "sinks": [] if sink is None else [sink.name],
             "topology": topology_of(query, group).describe(),
             "queryType": "PERSISTENT",

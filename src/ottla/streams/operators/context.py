@@ -15,7 +15,7 @@ from typing import Any, Protocol
 
 from ottla.formats.serdes import Serde
 from ottla.records.columns import has_null
-from ottla.streams.batch import Batch, BulkSerde, Input, Output, Record, convert_present
+from ottla.streams.batch import Batch, BulkSerde, Input, Output, Record, Serialized, convert_present
 from ottla.streams.errors import TopologyError, serialization_error
 from ottla.streams.operators.interruption import Interruption
 from ottla.streams.operators.result_budget import DueResults, ResultBudget
@@ -214,6 +214,8 @@ class Context:
         self, serde: Serde, batch: Batch, column: list[Any], description: str
     ) -> tuple[Batch, list[bytes | None]]:
         """Serialize a column. Return the records for which that succeeded, and the bytes."""
+        if type(column) is Serialized:
+            return batch, column
         if isinstance(serde, BulkSerde):
             with suppress(Exception):  # The loop below finds the record that has failed.
                 return batch, convert_present(serde.serialize_all, column)

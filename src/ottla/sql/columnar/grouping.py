@@ -1,0 +1,150 @@
+"""Aggregates rows in columns. A row is the state of a group with only this row, so merging is the one operation.
+
+Each state consists of integers that are either summed or maximized:
+
+    COUNT(x)   the number of values
+    SUM(x)     their sum
+    AVG(x)     their sum, and their number
+    MAX(x)     the greatest, and the number of values
+    MIN(x)     the greatest complement (~x), and the number of values
+"""
+
+from collections.abc import Sequence
+from typing import Any, Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.records.columns import take
+from ottla.sql.columnar import arrays, loops
+from ottla.streams.batch import Batch, Headers
+
+ROWS_MAX: Final = 2**21
+SUMMAND_MAX: Final = 2**63 // ROWS_MAX - 1
+"""With at most so many rows, and no greater values, no sum exceeds 64 bits."""
+_LOWEST: Final = -(2**63)
+
+
+class StateRows(Struct, frozen=True, kw_only=True):
+    """States of groups, in the order of their first rows."""
+
+    functions: Sequence[str]
+    keys: list[pa.Array]
+    timestamps: pa.Array
+    """The highest of each state's rows."""
+    states: list[list[pa.Array]]
+    """For each function, its integers."""
+    headers: list[Headers] | None
+    """Those of each state's last row."""
+    keyless: Sequence[int] = ()
+    """The indexes of the records whose rows are left out, because their group has a NULL."""
+
+    def __len__(self) -> int:
+        return len(self.timestamps)
+
+    def part(self, start: int, end: int) -> "StateRows":
+        if end - start == len(self):
+            return self
+        return StateRows(
+            functions=self.functions,
+            keys=[key[start:end] for key in self.keys],
+            timestamps=self.timestamps[start:end],
+            states=[[numbers[start:end] for numbers in state] for state in self.states],
+            headers=self.headers and self.headers[start:end],
+        )
+
+    def timestamp(self, index: int) -> int:
+        return int(self.timestamps[index].as_py())
+
+    def end_of_range(self, start: int, times: range) -> int:
+        """Return the index of the next state whose timestamp is outside a range that begins within 64 bits."""
+        timestamps = self.timestamps[start:]
+        lowest, highest = arrays.bounds(timestamps)
+        if lowest in times and highest in times:
+            return len(self)
+        is_earlier = pc.less(timestamps, arrays.integer(max(times.start, lowest)))
+        is_later = pc.greater(timestamps, arrays.integer(min(times.stop - 1, highest)))
+        return start + int(pc.indices_nonzero(pc.or_(is_earlier, is_later))[0].as_py())
+
+    def as_batch(self) -> Batch:
+        """Return a record for each state, as the accumulators of its functions keep it."""
+        keys = list(zip(*map(arrays.to_list, self.keys), strict=True))
+        columns = list(map(_accumulated, self.functions, self.states))
+        states = list(zip(*columns, strict=True)) if columns else [()] * len(keys)
+        return Batch(keys, states, arrays.to_list(self.timestamps), self.headers)
+
+    def merged(self, later: Sequence["StateRows"]) -> "StateRows":
+        """Return one state for each group. These and the later ones together stand for at most ``ROWS_MAX`` rows."""
+        parts = [self, *later]
+        keys = [pa.concat_arrays(chunks) for chunks in zip(*(part.keys for part in parts), strict=True)]
+        groups, count = _numbered(keys)
+
+        def merge(chunks: Sequence[pa.Array], *, is_extreme: bool) -> pa.Array:
+            loop = loops.maxima if is_extreme else loops.sums
+            return arrays.of_buffer(loop(groups, arrays.view(pa.concat_arrays(chunks)), count), pa.int64())
+
+        states = [
+            [
+                merge([part.states[call][index] for part in parts], is_extreme=function in ("MIN", "MAX") and not index)
+                for index in range(len(self.states[call]))
+            ]
+            for call, function in enumerate(self.functions)
+        ]
+        last_rows = loops.last_rows(groups, count)
+        headers = None
+        if any(part.headers for part in parts):
+            headers = take([own for part in parts for own in part.headers or [()] * len(part)], last_rows)
+        return replace(
+            self,
+            keys=[key.take(arrays.of_buffer(last_rows, pa.int64())) for key in keys],
+            timestamps=merge([part.timestamps for part in parts], is_extreme=True),
+            states=states,
+            headers=headers,
+        )
+
+
+def single_row_state(function: str, arguments: Sequence[pa.Array], count: int) -> list[pa.Array]:
+    """Return the integers of an aggregate function for each row. Raises ``ValueError``."""
+    if not arguments:
+        return [pa.repeat(arrays.integer(1), count)]
+    (values,) = arguments
+    if function == "SUM":
+        return [_summands(values)]
+    present = pc.is_valid(values).cast(pa.int64())
+    if function == "COUNT":
+        return [present]
+    if function == "AVG":
+        return [_summands(values), present]
+    return [_filled(values if function == "MAX" else pc.bit_wise_not(values), _LOWEST), present]
+
+
+def _summands(values: pa.Array) -> pa.Array:
+    if max(map(abs, arrays.bounds(values))) > SUMMAND_MAX:
+        raise ValueError("a sum may exceed 64 bits")
+    return _filled(values, 0)
+
+
+def _filled(values: pa.Array, for_null: int) -> pa.Array:
+    return pc.coalesce(values, arrays.integer(for_null)) if values.null_count else values
+
+
+def _accumulated(function: str, state: Sequence[pa.Array]) -> list[Any]:
+    if function in ("COUNT", "SUM"):
+        return arrays.to_list(state[0])
+    if function == "AVG":
+        return list(zip(*map(arrays.to_list, state), strict=True))
+    greatest, present = state
+    extreme = greatest if function == "MAX" else pc.bit_wise_not(greatest)
+    return arrays.to_list(arrays.only_where(present.cast(pa.bool_()), extreme))
+
+
+def _numbered(keys: Sequence[pa.Array]) -> tuple[Sequence[int], int]:
+    """Number the groups in the order of their first rows. Return the number of each row's group, and their count."""
+    encoded = keys[0].dictionary_encode()
+    for key in keys[1:]:
+        other = key.dictionary_encode()
+        scaled = pc.multiply(encoded.indices.cast(pa.int64()), arrays.integer(len(other.dictionary)))
+        encoded = pc.add(scaled, other.indices.cast(pa.int64())).dictionary_encode()
+    return arrays.view(encoded.indices), len(encoded.dictionary)

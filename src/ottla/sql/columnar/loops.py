@@ -1,0 +1,57 @@
+"""The loops over rows for which Arrow has no kernel outside its query engine, whose import takes another 60 MB.
+
+Like ``records.columns``, it is compiled with the types in ``loops.pxd`` and with index checks. ``groups`` has the
+number of each row's group, which is below ``count``.
+"""
+
+from array import array
+from collections.abc import Sequence
+
+
+def sums(groups: Sequence[int], values: Sequence[int], count: int) -> "array[int]":
+    """Return the sum of each group. The caller ensures that none exceeds 64 bits."""
+    result = array("q", (0,)) * count
+    totals = result
+    for row in range(len(groups)):
+        totals[groups[row]] += values[row]
+    return result
+
+
+def maxima(groups: Sequence[int], values: Sequence[int], count: int) -> "array[int]":
+    """Return the greatest value of each group."""
+    result = array("q", (-(2**63),)) * count
+    greatest = result
+    for row in range(len(groups)):
+        greatest[groups[row]] = max(greatest[groups[row]], values[row])
+    return result
+
+
+def last_rows(groups: Sequence[int], count: int) -> "array[int]":
+    """Return the index of each group's last row."""
+    result = array("q", (0,)) * count
+    rows = result
+    for row in range(len(groups)):
+        rows[groups[row]] = row
+    return result
+
+
+def packed(numbers: list[int]) -> "array[int]":
+    """Return ``array("q", numbers)``, several times faster."""
+    result = array("q", (0,)) * len(numbers)
+    items = result
+    for row in range(len(numbers)):
+        items[row] = numbers[row]
+    return result
+
+
+def ends_of(items: list[bytes]) -> "array[int]":
+    """Return 0 and the end of each item when they are joined. Raises ``ValueError`` if that exceeds 31 bits."""
+    result = array("i", (0,)) * (len(items) + 1)
+    ends = result
+    end = 0
+    for row in range(len(items)):
+        end += len(items[row])
+        if end > 0x7FFFFFFF:
+            raise ValueError("the items are too large for one array")
+        ends[row + 1] = end
+    return result
