@@ -137,6 +137,8 @@ class Case:
         columns = ", ".join(f"{name} {data_type}" for name, data_type in COLUMNS.items())
         options = f"KAFKA_TOPIC='s', VALUE_FORMAT='{value_format}'" + ", TIMESTAMP='time_ms'" * self._has_time_column
         query = self._aggregation() if aggregates else self._selection()
+        if "SELECT *" in query:  # A subquery has no pseudo columns.
+            query = query.replace("ROWTIME", "time_ms")
         self.statements = f"CREATE STREAM s ({key}{columns}) WITH ({options}); {query};"
 
     def backlog(self, records: int) -> list[Input]:

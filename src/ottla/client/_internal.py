@@ -29,7 +29,13 @@ _MODULES: Final = {
         "client_arguments",
         "client_options",
     ),
-    "ottla.client._consumer.consumer": ("begin_ranges", "expire_metadata", "set_idle", "topic_id_of"),
+    "ottla.client._consumer.consumer": (
+        "begin_ranges",
+        "expire_metadata",
+        "set_idle",
+        "set_partition_fetch_bytes",
+        "topic_id_of",
+    ),
     "ottla.client._consumer.decode": ("Fetched", "iter_batches", "split_batch"),
     "ottla.client._consumer.ranges": ("RangeRead",),
     "ottla.client._consumer.skipped": ("reads_committed", "skipped_offsets", "take_skipped_ranges", "watch_fetches"),
@@ -68,7 +74,13 @@ if TYPE_CHECKING:
         client_arguments,
         client_options,
     )
-    from ottla.client._consumer.consumer import begin_ranges, expire_metadata, set_idle, topic_id_of
+    from ottla.client._consumer.consumer import (
+        begin_ranges,
+        expire_metadata,
+        set_idle,
+        set_partition_fetch_bytes,
+        topic_id_of,
+    )
     from ottla.client._consumer.decode import Fetched, iter_batches, split_batch
     from ottla.client._consumer.ranges import RangeRead
     from ottla.client._consumer.skipped import reads_committed, skipped_offsets, take_skipped_ranges, watch_fetches

@@ -2,16 +2,19 @@
 
 import gc
 import sys
+from array import array
 from collections import defaultdict
 from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from contextlib import suppress
-from itertools import groupby, repeat
+from itertools import chain, groupby, repeat
 from math import ceil
 from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from msgspec import Struct
+from msgspec.structs import replace
 
+from ottla.client import BytesColumn
 from ottla.formats.framing import Part, has_schema_header, without_schema_headers
 from ottla.formats.serdes import Serde
 from ottla.records.columns import has_null, take, total_size
@@ -115,7 +118,10 @@ class Batch(Struct, frozen=True):
 
 
 class Input(Struct, frozen=True):
-    """Serialized records of one partition. ``next_offset`` is the position after them."""
+    """Serialized records of one partition. ``next_offset`` is the position after them.
+
+    While a source reads ``Columns``, its keys and values may be ``Packed``, and its offsets an array.
+    """
 
     topic: str
     keys: list[bytes | None]
@@ -139,11 +145,56 @@ class Input(Struct, frozen=True):
 
     def size_bytes(self) -> int:
         """Return the size of the keys and values."""
-        return total_size(self.keys) + total_size(self.values)
+        return _size_bytes(self.keys) + _size_bytes(self.values)
+
+    def unpacked(self) -> "Input":
+        """Return the records with lists in place of ``Packed`` columns."""
+        if type(self.values) is list:
+            return self
+        return replace(self, keys=list(self.keys), values=list(self.values), offsets=list(self.offsets))
 
     def offset_at(self, index: int) -> int:
         """Return the position of a consumer that has processed the records before ``index``."""
         return self.offsets[index] if index < len(self.offsets) else self.next_offset
+
+
+class Packed(Sequence[bytes | None]):
+    """Serialized keys or values without an object for each. No chunk is empty, or has gaps between its fields."""
+
+    def __init__(self, chunks: list[BytesColumn]) -> None:
+        self.chunks = chunks
+        self._length = sum(map(len, chunks))
+
+    @classmethod
+    def of(cls, column: BytesColumn) -> "Packed":
+        """Return a copy of some fields, which does not keep the broker's answer in memory."""
+        data, ends = column.joined()
+        return cls([BytesColumn(memoryview(data), ends[:-1], column.sizes)])
+
+    def buffers(self) -> list[memoryview]:
+        """Return the bytes of each chunk's fields."""
+        return [
+            memoryview(chunk.data)[chunk.starts[0] : chunk.starts[-1] + max(chunk.sizes[-1], 0)]
+            for chunk in self.chunks
+        ]
+
+    def __len__(self) -> int:
+        return self._length
+
+    def __getitem__(self, index: Any) -> Any:
+        wanted = range(self._length)[index]
+        if isinstance(wanted, int):
+            return self[wanted : wanted + 1].chunks[0][0]
+        chunks = []
+        first = 0
+        for chunk in self.chunks:
+            if (start := max(wanted.start - first, 0)) < (end := min(wanted.stop - first, len(chunk))):
+                chunks.append(chunk[start:end])
+            first += len(chunk)
+        return Packed(chunks)
+
+    def __iter__(self) -> Iterator[bytes | None]:
+        return chain.from_iterable(self.chunks)
 
 
 class Columns(Protocol):
@@ -181,8 +232,8 @@ class Deferred(Sequence[Any]):
     def __iter__(self) -> Iterator[Any]:
         if isinstance(self._serde, BulkSerde):
             with suppress(Exception):
-                return iter(convert_present(self._serde.deserialize_all, self.serialized))
-        return map(self.__getitem__, range(len(self)))
+                return iter(convert_present(self._serde.deserialize_all, list(self.serialized)))
+        return (None if data is None else self._serde.deserialize(data) for data in self.serialized)
 
 
 class Serialized(list[bytes | None]):
@@ -279,7 +330,9 @@ def joined(parts: Sequence[Input]) -> Input:
     """Return consecutive inputs of one partition as one."""
     if len(parts) == 1:
         return parts[0]
-    keys, values, timestamps, offsets = (_column(parts, name) for name in ("keys", "values", "timestamps", "offsets"))
+    join = _packed_column if all(type(part.values) is not list for part in parts) else _column
+    keys, values, offsets = (join(parts, name) for name in ("keys", "values", "offsets"))
+    timestamps = _column(parts, "timestamps")
     return Input(parts[0].topic, keys, values, timestamps, offsets, parts[-1].next_offset, _headers(parts))
 
 
@@ -311,6 +364,16 @@ def _column(parts: Sequence[Input | Output], name: str) -> Any:
     for part in parts:
         column += getattr(part, name)
     return column
+
+
+def _packed_column(parts: Sequence[Input], name: str) -> Any:
+    if name == "offsets":
+        return array("q", b"".join(getattr(part, name) for part in parts))
+    return Packed([chunk for part in parts for chunk in getattr(part, name).chunks])
+
+
+def _size_bytes(column: Sequence[bytes | None]) -> int:
+    return sum(map(len, column.buffers())) if type(column) is Packed else total_size(column)
 
 
 def _headers(parts: Sequence[Input | Output]) -> list[Headers] | None:

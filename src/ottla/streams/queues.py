@@ -39,6 +39,8 @@ Head = tuple[int, int, str]
 MERGED_RECORDS: Final = 4096
 MERGED_BYTES: Final = 512 * 1024
 """Inputs are joined until they reach one of these sizes."""
+COLUMNS_FACTOR: Final = 4
+"""Those that are likely to be read as ``Columns`` become so many times larger."""
 UNDATED_RECORDS_MAX: Final = 20_000
 UNDATED_BYTES_MAX: Final = 4 * 1024 * 1024
 """How many tombstones in a row may wait for the next record's timestamp. An input is paused only beyond that."""
@@ -77,7 +79,9 @@ class InputQueue:
         """The index and the error of each bad record in the first input."""
         self._taken = 0
         self._future = future
-        self.backlog_records = 0
+        self.reads_columns = False
+        """Whether the last input of the current backlog was read as ``Columns``."""
+        self._backlog_records = 0
         """How many records were deserialized since the task last caught up."""
         self.undated = 0
         """How many of the last added records are tombstones whose timestamps depend on the next record."""
@@ -121,6 +125,10 @@ class InputQueue:
             self._inputs.append((records, size_bytes))
             self.size_bytes += size_bytes
             self.size += len(records.offsets)
+
+    def end_backlog(self) -> None:
+        self.reads_columns = False
+        self._backlog_records = 0
 
     def head(self) -> Head:
         """Return the sort key of the next record. Raises errors of deserializers that are not the fault of a record."""
@@ -195,7 +203,10 @@ class InputQueue:
         parts: list[Input] = []
         records = size_bytes = 0
         is_undated = False
-        while self._inputs and (is_undated or (records < MERGED_RECORDS and size_bytes < MERGED_BYTES)):
+        factor = COLUMNS_FACTOR if self.reads_columns else 1
+        while self._inputs and (
+            is_undated or (records < factor * MERGED_RECORDS and size_bytes < factor * MERGED_BYTES)
+        ):
             part, part_bytes = self._inputs.popleft()
             parts.append(part)
             records, size_bytes = records + len(part.offsets), size_bytes + part_bytes
@@ -209,7 +220,7 @@ class InputQueue:
     def _deserialize(self) -> Batch:
         records, source = self._merge_first(), self._source
         if self.origins is not None:
-            records = self.origins.take(records)
+            records = self.origins.take(records.unpacked())
         errors: dict[int, Exception] = {}
 
         def on_error(index: int, error: Exception) -> None:
@@ -217,10 +228,12 @@ class InputQueue:
                 raise error
             errors.setdefault(index, error)
 
-        columns = None if source.read_columns is None else source.read_columns(records, self.backlog_records)
-        self.backlog_records += len(records.offsets)
+        columns = None if source.read_columns is None else source.read_columns(records, self._backlog_records)
+        self._backlog_records += len(records.offsets)
+        self.reads_columns = columns is not None
         extract = source.timestamp
         if columns is None:
+            records = records.unpacked()
             keys = _deserialized(source.key, records.keys, records.headers, "key", on_error)
             values = _deserialized(source.value, records.values, records.headers, "value", on_error)
             extracted = (
@@ -231,7 +244,7 @@ class InputQueue:
             values = cast("list[Any]", Deferred(records.values, source.value, columns))
             extracted = None if extract is None else columns.event_times()
         timestamps = self._event_times(records, extracted)
-        for index in _erasures(records):
+        for index in _erasures(records) if columns is None else ():
             errors.setdefault(index, ERASURE)
         self._errors = deque(sorted(errors.items()))
         headers = drop_schema_headers(_consumed_headers(source), records.headers)

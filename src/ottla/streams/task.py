@@ -179,6 +179,10 @@ class Task:
         buffer = self.watermark.buffers.get(topic)
         return self._queues[topic].size + (0 if buffer is None else buffer.size)
 
+    def reads_columns(self, topic: str) -> bool:
+        """Return True if the task works off a backlog of a topic in columns, so that it takes ``Packed`` records."""
+        return self._queues[topic].reads_columns and topic not in self.ordering.inputs
+
     def has_next(self, topic: str) -> bool:
         """Return True if a topic has a queued record whose timestamp is final, so that inputs can be merged."""
         if topic in self.ordering.inputs:
@@ -240,7 +244,7 @@ class Task:
                 is_caught_up = not lags and not self.can_process()
                 if is_caught_up:
                     for queue in self._queues.values():
-                        queue.backlog_records = 0
+                        queue.end_backlog()
                 if self.holds.is_advance_due or is_caught_up:
                     self._catch_up(max(1, min(left, batch_records_max or left)))
         except Interrupted:

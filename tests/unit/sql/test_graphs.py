@@ -18,6 +18,8 @@ from harness.graphs.generator import generate_graph
 from harness.graphs.graph import differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.simulated import planned, simulate
+from harness.sql_backlogs import choose_path
+from ottla.sql.columnar.rule import columnar_plan
 from ottla.sql.operators import topology
 from ottla.sql.plan import steps
 from ottla.streams.runtime.watermarks.discovery import KnownWriters
@@ -51,6 +53,20 @@ async def faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     found = await faults(seed, monkeypatch)
     assert not found, "\n".join(found)
+
+
+async def test_so_does_each_result_with_the_columnar_path(monkeypatch: pytest.MonkeyPatch) -> None:
+    batches = choose_path(monkeypatch, in_columns=True)
+    graphs = 0
+    for seed in seeds.several(10 * CASES):
+        plans = (columnar_plan(query, is_joined=False) for query in planned(generate_graph(seed, RECORDS)))
+        if not all(isinstance(plan, str) for plan in plans):
+            found = await faults(seed, monkeypatch)
+            assert not found, "\n".join(found)
+            graphs += 1
+        if graphs >= CASES // 2 and len(batches) == 2:
+            return
+    pytest.fail(f"too few graphs have both aggregated and selected in columns: {graphs}, {batches}")
 
 
 async def test_graphs_fail_if_queries_do_not_know_their_writers(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -677,6 +677,11 @@ def set_idle(consumer: "Consumer[Any, Any]", *, is_idle: bool) -> None:
     consumer._fetcher.extend_wait(IDLE_FETCH_EXTRA_MS if is_idle else 0)  # noqa: SLF001 - not public
 
 
+def set_partition_fetch_bytes(consumer: "Consumer[Any, Any]", size_bytes: int) -> None:
+    """Change the ``max_partition_fetch_bytes`` of a started consumer."""
+    consumer._fetcher.limit_partition_bytes(size_bytes)  # noqa: SLF001 - not public
+
+
 def expire_metadata(consumer: "Consumer[Any, Any]") -> None:
     """Let a started consumer refresh its metadata now, as it does after ``metadata_max_age_ms``."""
     consumer._fetcher.expire_metadata()  # noqa: SLF001 - not public

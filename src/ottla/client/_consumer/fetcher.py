@@ -109,6 +109,11 @@ class Fetcher:
             self.settings, self.extra_wait_ms = replace(self.settings, max_wait_ms=wait_ms), extra_ms
             self._wake_lanes()
 
+    def limit_partition_bytes(self, size_bytes: int) -> None:
+        if size_bytes != self.settings.partition_max_bytes:
+            self.settings = replace(self.settings, partition_max_bytes=size_bytes)
+            self._wake_lanes()
+
     def read_only_committed(self) -> None:
         """Switch to ``read_committed`` for the fetches from now on."""
         if not self.settings.read_committed:

@@ -13,6 +13,7 @@ import pyarrow.compute as pc
 
 from ottla.formats.types.model import Kind
 from ottla.sql.columnar import loops
+from ottla.streams.batch import Packed
 
 TYPES: Final[Mapping[Kind, pa.DataType]] = {
     **dict.fromkeys(("int32", "int64", "timestamp", "date"), pa.int64()),
@@ -20,6 +21,26 @@ TYPES: Final[Mapping[Kind, pa.DataType]] = {
     "string": pa.string(),
     "boolean": pa.bool_(),
 }
+
+
+class Joined:
+    """Serialized keys or values in one buffer. ``sizes`` has -1 for null; ``ends`` has 0 and the end of each."""
+
+    def __init__(self, items: Sequence[bytes | None]) -> None:
+        if isinstance(items, Packed):
+            self.data = b"".join(items.buffers())
+            sizes = array("i", b"".join(chunk.sizes for chunk in items.chunks))
+        else:
+            self.data = b"".join(filter(None, items))
+            sizes = loops.sizes_of(list(items))
+        self.count = len(sizes)
+        self.sizes = of_buffer(sizes, pa.int32())
+        self.ends = loops.ends_of(sizes)
+
+    def as_text(self) -> pa.Array:
+        """Return strings, with an empty one for null. Raises ``ValueError`` unless each is UTF-8."""
+        buffers = [None, pa.py_buffer(self.ends), pa.py_buffer(self.data)]
+        return pa.Array.from_buffers(pa.binary(), self.count, buffers).cast(pa.string())
 
 
 def of_buffer(numbers: "array[Any]", data_type: pa.DataType) -> pa.Array:
@@ -30,15 +51,10 @@ def of_integers(numbers: list[int]) -> pa.Array:
     return of_buffer(loops.packed(numbers), pa.int64())
 
 
-def of_bytes(items: list[bytes]) -> pa.Array:
-    buffers = [None, pa.py_buffer(loops.ends_of(items)), pa.py_buffer(b"".join(items))]
-    return pa.Array.from_buffers(pa.binary(), len(items), buffers)
-
-
 def of_values(values: list[Any], kind: Kind) -> pa.Array:
     """Return an array of values that are not None. Raises ``ValueError`` for a string with a lone surrogate."""
     if kind == "string":
-        return of_bytes([text.encode() for text in values]).cast(pa.string())
+        return Joined([text.encode() for text in values]).as_text()
     if kind == "float64":
         return of_buffer(array("d", map(float, values)), pa.float64())
     return of_integers(values).cast(TYPES[kind])

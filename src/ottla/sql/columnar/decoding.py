@@ -1,7 +1,8 @@
 """Reads keys, and flat records of JSON or Avro, as arrays.
 
 Each reader accepts a subset of what the serdes of ``sql.formats`` read without a coercion, a warning or an error. It
-checks the fields that no column needs too, and raises ``ValueError`` for a batch with any other record.
+checks the fields that no column needs too, and raises ``ValueError`` for a batch with any other record. No value may be
+null or empty.
 """
 
 from array import array
@@ -16,13 +17,13 @@ from msgspec import Raw
 from msgspec.json import Decoder, encode
 
 from ottla.formats.avro_schema import AvroSchema, parse_avro
-from ottla.formats.framing import unframe
+from ottla.formats.framing import FRAME_BYTES, unframe
 from ottla.formats.registry_client import topic_subject
 from ottla.formats.types.model import Kind
 from ottla.formats.values.avro_scan import scan_records
 from ottla.formats.values.json_scan import scan_objects
-from ottla.records.columns import has_null
-from ottla.sql.columnar import arrays, loops
+from ottla.sql.columnar import arrays
+from ottla.sql.columnar.arrays import Joined
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.plan.relation import Column
 
@@ -53,23 +54,22 @@ _PLAIN_LOGICAL_TYPES: Final = (None, "date", "timestamp-millis", "uuid")
 _decode_fields: Final = Decoder(dict[str, Raw]).decode
 
 
-def read_keys(keys: list[Any], kind: Kind) -> pa.Array:
+def read_keys(keys: Joined, kind: Kind) -> pa.Array:
     """Return keys of the format KAFKA."""
-    width = 4 if kind == "int32" else 8
-    is_present = None
-    if has_null(keys):
-        is_present = arrays.of_values([key is not None for key in keys], "boolean")
-        keys = [bytes(width) if key is None else key for key in keys]
-    binary = arrays.of_bytes(keys)
+    lowest, highest = arrays.bounds(keys.sizes)
+    is_present = pc.greater_equal(keys.sizes, arrays.integer(0)) if lowest < 0 else None
     if kind == "string":
-        column = binary.cast(pa.string())
-    elif arrays.bounds(pc.binary_length(binary)) == (width, width):
-        numbers = array("i" if width == 4 else "q", binary.buffers()[2].to_pybytes())
-        numbers.byteswap()
-        column = arrays.of_buffer(numbers, pa.int32() if width == 4 else pa.int64()).cast(pa.int64())
-    else:
+        return keys.as_text() if is_present is None else arrays.only_where(is_present, keys.as_text())
+    width = 4 if kind == "int32" else 8
+    count = keys.count if is_present is None else is_present.true_count
+    if highest > width or len(keys.data) != width * count:
         raise ValueError("a key has the wrong size")
-    return column if is_present is None else arrays.only_where(is_present, column)
+    numbers = array("i" if width == 4 else "q", keys.data)
+    numbers.byteswap()
+    present = arrays.of_buffer(numbers, pa.int32() if width == 4 else pa.int64()).cast(pa.int64())
+    return (
+        present if is_present is None else pc.replace_with_mask(pa.nulls(keys.count, pa.int64()), is_present, present)
+    )
 
 
 class JsonReader:
@@ -81,7 +81,7 @@ class JsonReader:
         """The scanner's letter for each field, in the order of the fields."""
         self._misses = 0
 
-    def read(self, values: list[bytes]) -> list[pa.Array]:
+    def read(self, values: Joined) -> list[pa.Array]:
         try:
             return self._scan(values)
         except ValueError:
@@ -91,34 +91,32 @@ class JsonReader:
         self._learn(values)
         return self._scan(values)
 
-    def _scan(self, values: list[bytes]) -> list[pa.Array]:
-        numbers = _field_numbers(self._columns, list(self._kinds), len(values))
+    def _scan(self, values: Joined) -> list[pa.Array]:
+        numbers = _field_numbers(self._columns, list(self._kinds), values.count)
         kinds = list(self._kinds.values())
         for column, number in zip(self._columns, numbers, strict=True):
             if number is not None:
                 kinds[number] = _JSON_KINDS.get(column.type.kind, b"i")
-        if not all(values):
-            raise ValueError("the scanner would take an empty value for a tombstone")
-        data = b"".join(values)
+        data = values.data
         if not data.isascii():
-            arrays.of_bytes(values).cast(pa.string())  # The cast checks UTF-8.
-        scanned = scan_objects(data, loops.ends_of(values).tobytes(), list(map(encode, self._kinds)), b"".join(kinds))
+            values.as_text()  # It checks UTF-8.
+        scanned = scan_objects(data, values.ends.tobytes(), list(map(encode, self._kinds)), b"".join(kinds))
         if scanned is None:
             raise ValueError("a record needs a parser")
-        fields = _Fields(data, *scanned, len(values))
+        fields = _Fields(data, *scanned, values.count)
         return [
             fields.nulls(column) if number is None else _from_text(fields.spans(number).view(pa.string()), column)
             for column, number in zip(self._columns, numbers, strict=True)
         ]
 
-    def _learn(self, values: list[bytes]) -> None:
+    def _learn(self, values: Joined) -> None:
         """Add the fields of these records, or replace the known ones if their order has changed."""
         kinds: dict[str, bytes] = {}
         orders: dict[tuple[str, ...], None] = {}
         unknown: set[str] = set()
-        for value in values:
+        for begin, end in pairwise(values.ends):
             try:
-                fields = _decode_fields(value)
+                fields = _decode_fields(values.data[begin:end])
             except RecursionError:
                 raise ValueError("a record is nested") from None
             orders[tuple(fields)] = None
@@ -131,7 +129,7 @@ class JsonReader:
                     unknown.remove(name)
         try:
             names = _in_one_order([tuple(self._kinds), *orders])
-            _field_numbers(self._columns, names, len(values))
+            _field_numbers(self._columns, names, values.count)
         except ValueError:
             names = _in_one_order(orders)
         self._kinds = {name: kinds.get(name) or self._kinds.get(name, b"s") for name in names}
@@ -148,20 +146,20 @@ class AvroReader:
         self._fields: dict[str, tuple[str, int]] = {}
         """Of the schema with that text: the type of each field, and the index of its branch null, or 2."""
 
-    def read(self, values: list[bytes]) -> list[pa.Array]:
-        schema_id, payload = unframe(values[0])
+    def read(self, values: Joined) -> list[pa.Array]:
+        data = values.data
+        prefix = data[:FRAME_BYTES]
+        schema_id, _ = unframe(prefix)
         self._use_schema(schema_id)
-        numbers = _field_numbers(self._columns, list(self._fields), len(values))
+        numbers = _field_numbers(self._columns, list(self._fields), values.count)
         types = [name for name, _ in self._fields.values()]
         kinds = b"".join(_AVRO_KINDS[name] for name in types)
         null_branches = bytes(branch for _, branch in self._fields.values())
-        data = b"".join(values)
-        prefix = values[0][: len(values[0]) - len(payload)]
-        scanned = scan_records(data, loops.ends_of(values), prefix, kinds, null_branches)
+        scanned = scan_records(data, values.ends, prefix, kinds, null_branches)
         if scanned is None:
             raise ValueError("a record has another schema, or does not match it")
         cuts, indexes, words = scanned
-        fields = _Fields(data, cuts, indexes, len(values))
+        fields = _Fields(data, cuts, indexes, values.count)
         texts = {
             number: fields.spans(number).cast(pa.string()) for number, name in enumerate(types) if name == "string"
         }

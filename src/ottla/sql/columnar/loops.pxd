@@ -14,5 +14,8 @@ cpdef object last_rows(const int[::1] groups, Py_ssize_t count)
 @cython.locals(items="long long[::1]", row=Py_ssize_t)
 cpdef object packed(list numbers)
 
+@cython.locals(sizes="int[::1]", row=Py_ssize_t)
+cpdef object sizes_of(list items)
+
 @cython.locals(ends="int[::1]", end="long long", row=Py_ssize_t)
-cpdef object ends_of(list items)
+cpdef object ends_of(const int[::1] sizes)

@@ -44,13 +44,23 @@ def packed(numbers: list[int]) -> "array[int]":
     return result
 
 
-def ends_of(items: list[bytes]) -> "array[int]":
+def sizes_of(items: list[bytes | None]) -> "array[int]":
+    """Return the size of each item, or -1 for None."""
+    result = array("i", (0,)) * len(items)
+    sizes = result
+    for row in range(len(items)):
+        item = items[row]
+        sizes[row] = -1 if item is None else len(item)
+    return result
+
+
+def ends_of(sizes: Sequence[int]) -> "array[int]":
     """Return 0 and the end of each item when they are joined. Raises ``ValueError`` if that exceeds 31 bits."""
-    result = array("i", (0,)) * (len(items) + 1)
+    result = array("i", (0,)) * (len(sizes) + 1)
     ends = result
     end = 0
-    for row in range(len(items)):
-        end += len(items[row])
+    for row in range(len(sizes)):
+        end += max(sizes[row], 0)
         if end > 0x7FFFFFFF:
             raise ValueError("the items are too large for one array")
         ends[row + 1] = end

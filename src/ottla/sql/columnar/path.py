@@ -9,7 +9,7 @@ import pyarrow.compute as pc
 from msgspec import Struct
 
 from ottla.formats.framing import has_schema_header
-from ottla.records.columns import has_null, take
+from ottla.records.columns import take
 from ottla.sql.columnar import arrays
 from ottla.sql.columnar.decoding import AvroReader, JsonReader, read_keys
 from ottla.sql.columnar.encoding import json_objects
@@ -67,13 +67,14 @@ class ColumnarPath:
 
     def decode(self, records: Input) -> _Decoded:
         source = self._source
-        if has_null(records.values):
+        values = arrays.Joined(records.values)
+        if arrays.bounds(values.sizes)[0] <= 0:
             raise ValueError("a record has no value")
         if source.value_format.name != "JSON" and has_schema_header("value", records.headers or ()):
             raise ValueError("a header names the schema")
-        by_name = dict(zip(self._names, self._reader.read(cast("list[bytes]", records.values)), strict=True))
+        by_name = dict(zip(self._names, self._reader.read(values), strict=True))
         for key in source.key_columns:  # Also if no expression needs it: a bad key skips its record.
-            by_name[key.name] = read_keys(records.keys, key.type.kind)
+            by_name[key.name] = read_keys(arrays.Joined(records.keys), key.type.kind)
         if source.timestamp_column is not None:
             times = by_name[source.timestamp_column]
             if times.null_count or arrays.bounds(times)[0] < 0:
@@ -116,7 +117,7 @@ class ColumnarPath:
         if sink.timestamp_column is None and _has_same_keys(self._source, sink):
             objects = _json_objects(sink, rows)
             serialized = cast("Deferred", batch.keys).serialized
-            keys = Serialized(take(serialized, indexes) if sink.key_columns else [None] * rows.count)
+            keys = Serialized(take(list(serialized), indexes) if sink.key_columns else [None] * rows.count)
         else:
             keys = take(list(batch.keys), indexes)
         return Batch(
@@ -124,7 +125,7 @@ class ColumnarPath:
             _tuples(rows) if objects is None else Serialized(objects),
             take(batch.timestamps, indexes),
             batch.headers and take(batch.headers, indexes),
-            batch.offsets and take(batch.offsets, indexes),
+            None if batch.offsets is None or objects is not None else take(batch.offsets, indexes),  # Only for errors.
         )
 
     def _selected(self, batch: Batch) -> _Rows:

@@ -11,10 +11,10 @@ stable offset under ``read_committed``. So markers, open transactions and empty 
 from collections import deque
 from collections.abc import Collection, Mapping
 from math import inf
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from ottla.client import RecordBatch, TopicPartition
-from ottla.streams.batch import Input
+from ottla.streams.batch import Input, Packed
 from ottla.streams.event_time.reorder import is_cursor_key
 from ottla.streams.event_time.watermark import WatermarkBound
 from ottla.streams.runtime.watermarks.probe import ProbeResult
@@ -262,8 +262,12 @@ class Intake:
         return max(task.queued(place.topic) / QUEUED_RECORDS_MAX, task.queued_bytes(place.topic) / QUEUED_BYTES_MAX)
 
 
-def input_of(batch: RecordBatch) -> Input:
+def input_of(batch: RecordBatch, *, packed: bool = False) -> Input:
     """Return a batch as a task takes it."""
-    columns = batch.keys.to_list(), batch.values.to_list(), batch.timestamps.tolist(), batch.offsets.tolist()
+    columns: tuple[Any, Any, list[int], Any]
+    if packed:
+        columns = Packed.of(batch.keys), Packed.of(batch.values), batch.timestamps.tolist(), batch.offsets
+    else:
+        columns = batch.keys.to_list(), batch.values.to_list(), batch.timestamps.tolist(), batch.offsets.tolist()
     headers = batch.headers
     return Input(batch.topic, *columns, batch.next_offset, headers if any(headers) else None)

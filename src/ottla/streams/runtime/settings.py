@@ -32,6 +32,8 @@ TRANSACTION_TIMEOUT_MS: Final = 10_000
 """The default of ``transaction.timeout.ms``: how long the transaction of a killed process holds up readers."""
 PARTITION_FETCH_BYTES: Final = 256 * 1024
 """The default of ``max.partition.fetch.bytes``. A fetch is queued whole, and small records then take ten times that."""
+COLUMNAR_FETCH_BYTES: Final = 2 * 1024 * 1024
+"""Its default while a task works off a backlog in columns."""
 PREFETCH_BYTES: Final = 8 * 1024 * 1024
 """The default of the main consumer's ``prefetch_bytes``. It is lower than a consumer's, because tasks have queues."""
 FETCH_BYTES: Final = 4 * 1024 * 1024
@@ -222,6 +224,8 @@ class Settings(Struct, frozen=True, kw_only=True):
     """The budget for the mapped pages of all stores in the process, if the application sets one."""
     queued_bytes_max: int
     """The budget for the input queues of all tasks in the process."""
+    columnar_fetch_bytes: int
+    """The ``max.partition.fetch.bytes`` of the main consumer while a task works off a backlog in columns."""
     replication: Replication
     application_server: str | None
 
@@ -244,10 +248,11 @@ def settings_of(app: Program) -> Settings:
         # With Java's defaults, keys go to the partitions that Kafka Streams chooses.
         return client_arguments(kind, config, {}, "java")
 
+    consumer = arguments("consumer", "consumer.", "main.consumer.")
     return Settings(
         admin=arguments("admin", "admin."),
         producer=_producer(app, arguments("producer", "producer.")),
-        consumer=_main_consumer(app, arguments("consumer", "consumer.", "main.consumer.")),
+        consumer=_main_consumer(app, consumer),
         restore_consumer=_restore_consumer(arguments("consumer", "consumer.", "restore.consumer.")),
         global_consumer=_restore_consumer(arguments("consumer", "consumer.", "global.consumer.")),
         replication_factor=values["replication.factor"],
@@ -258,6 +263,7 @@ def settings_of(app: Program) -> Settings:
         cache_bytes_max=values[CACHE.name],
         mapped_bytes_max=values["statestore.mapped.max.bytes"],
         queued_bytes_max=values["input.buffer.max.bytes"],
+        columnar_fetch_bytes=consumer.get("max_partition_fetch_bytes", COLUMNAR_FETCH_BYTES),
         replication=Replication(
             standbys=values[STANDBYS.name],
             warmups_max=values["max.warmup.replicas"],

@@ -14,6 +14,7 @@ from harness.sql_api import ask, entities, rejection
 from harness.sql_engine import OfflineEngine
 from ottla.cli.sql.entities import show_entities
 from ottla.client import NewTopic
+from ottla.sql.columnar.backlog import missing_requirement
 from ottla.sql.execution.query_jobs import QueryStatus
 from ottla.sql.rest.query_descriptions import statuses_of
 
@@ -97,7 +98,10 @@ def test_explain_of_a_statement_changes_nothing(engine: OfflineEngine) -> None:
     query = explained(text, engine)
     assert (query["statementText"], query["sources"], query["sinks"], query["state"]) == (text, ["S"], ["C"], None)
     assert [field["name"] for field in query["fields"]] == ["ID", "TWICE"]
-    assert query["executionPlan"].splitlines() == [
+    *lines, path = query["executionPlan"].splitlines()
+    missing = missing_requirement()
+    assert path == ("Backlog: in columns" if missing is None else f"Backlog: row by row, because {missing}")
+    assert lines == [
         "Sink C (topic C)",
         "  Project (N * 2)",
         "    Filter (USER = 'o''neil')",
@@ -170,9 +174,10 @@ def test_a_plan_names_the_columns_of_each_step(engine: OfflineEngine, select: st
         ("TABLE o WITH (TTL='1 SECOND') AS SELECT id, COUNT(*) FROM s GROUP BY id", "by ID (TTL 1000 ms"),
         ("TABLE o AS SELECT n, COUNT(*) FROM s GROUP BY n", "by N (partial aggregates repartitioned"),
         ("TABLE o AS SELECT * FROM cdc", "Materialize (TTL 2000 ms"),
+        ("STREAM o AS SELECT id, UCASE(user) FROM s", "\nBacklog: row by row, because it uses UCASE of STRING"),
         ("TABLE o AS SELECT * FROM cdc", "Scan table CDC (Debezium events in topic s)"),
     ],
-    ids=["union", "LAG", "top-N", "TTL", "partial", "source TTL", "Debezium"],
+    ids=["union", "LAG", "top-N", "TTL", "partial", "source TTL", "path", "Debezium"],
 )
 def test_a_stored_plan_is_explained_as_its_statement_was(engine: OfflineEngine, statement: str, line: str) -> None:
     options = "KAFKA_TOPIC='s', ENVELOPE='DEBEZIUM', TTL='2 SECONDS'"

@@ -12,6 +12,7 @@ import pytest
 from harness import seeds
 from harness.event_time.cases import KINDS, Generator
 from harness.event_time.simulation import NAME, Simulation, set_small_limits
+from harness.sql_backlogs import choose_path
 from ottla.streams.event_time import ordering
 
 CASES = int(os.environ.get("OTTLA_EVENT_TIME_CASES", "110"))
@@ -32,6 +33,18 @@ async def outcome(seed: int, monkeypatch: pytest.MonkeyPatch) -> tuple[Any, Any,
 async def test_the_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     actual, expected, late, description = await outcome(seed, monkeypatch)
     assert (late, dict(actual)) == (0, dict(expected)), description
+
+
+@pytest.mark.parametrize("number", seeds.several(CASES // len(KINDS)))
+async def test_so_does_that_of_the_columnar_path(number: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Sessions are not aggregated in advance, so the test goes on to a case with other windows."""
+    batches = choose_path(monkeypatch, in_columns=True)
+    for attempt in range(20 * number, 20 * number + 20):
+        actual, expected, late, text = await outcome(attempt * len(KINDS) + KINDS.index("sql_windows"), monkeypatch)
+        assert (late, dict(actual)) == (0, dict(expected)), text
+        if batches:
+            return
+    pytest.fail("no batch has taken the columnar path")
 
 
 @pytest.mark.parametrize("kind", KINDS)

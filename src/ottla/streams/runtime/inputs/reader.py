@@ -6,11 +6,11 @@ from math import inf
 from typing import Final
 
 from ottla.client import AuthorizationError, Consumer, KafkaError, RecordBatch, TopicPartition, UnknownTopicError
-from ottla.client._internal import expire_metadata
+from ottla.client._internal import expire_metadata, set_partition_fetch_bytes
 from ottla.streams.errors import TopologyError
 from ottla.streams.runtime.health import Health
 from ottla.streams.runtime.inputs.partition_watch import PartitionWatch
-from ottla.streams.runtime.intake import input_of
+from ottla.streams.runtime.intake import Intake, input_of
 from ottla.streams.runtime.keyed_inputs import KeyedInputs
 from ottla.streams.runtime.limits.queues import QueueBudget
 from ottla.streams.runtime.settings import Settings
@@ -18,6 +18,8 @@ from ottla.streams.runtime.tasks import AssignedTasks
 
 MISSING_SECONDS: Final = 2.0
 """How long a topic may be missing before the application ends: not all brokers know a new one at once."""
+PACKED_RECORDS_MIN: Final = 64
+"""For a smaller batch, an object for each key and value costs less than packing them."""
 
 
 class Reader:
@@ -39,10 +41,12 @@ class Reader:
 
     def enqueue(self, batch: RecordBatch) -> None:
         """Queue records at their task. Nothing may be awaited since the poll: the assignment could change."""
-        records = input_of(batch)
+        intake = self._tasks.running.get(self._tasks.id_of(batch.topic, batch.partition))
+        packed = len(batch) >= PACKED_RECORDS_MIN and intake is not None and intake.task.reads_columns(batch.topic)
+        records = input_of(batch, packed=packed)
         self._first_offsets.setdefault(TopicPartition(batch.topic, batch.partition), records.offsets[0])
         self._keyed_inputs.observe(batch.topic, batch.partition, records.keys)
-        if (intake := self._tasks.running.get(self._tasks.id_of(batch.topic, batch.partition))) is not None:
+        if intake is not None:
             intake.task.add(records)
             if self._health.split_inputs:
                 intake.task.processor_metadata.update(self._keyed_inputs.metadata_for([batch.topic]))
@@ -50,6 +54,7 @@ class Reader:
     async def regulate(self) -> None:
         """Pause the inputs whose queues are full, and resume those that have room."""
         running = self._tasks.running
+        self._size_fetches(running.values())
         denied = self._queue_budget.denied(running.values(), time.monotonic())
         for intake in running.values():
             intake.pause_full(denied)
@@ -62,6 +67,12 @@ class Reader:
         for task_id, intake, partition in resumable:
             if running.get(task_id) is intake:
                 intake.resume(partition, ends)
+
+    def _size_fetches(self, intakes: Iterable[Intake]) -> None:
+        """Fetch more at a time while a task reads columns: its records take less memory, and each batch more work."""
+        is_columnar = any(intake.task.reads_columns(place.topic) for intake in intakes for place in intake.inputs)
+        usual_bytes = self._settings.consumer["max_partition_fetch_bytes"]
+        set_partition_fetch_bytes(self._consumer, self._settings.columnar_fetch_bytes if is_columnar else usual_bytes)
 
     async def rewind(self) -> None:
         """Seek the inputs of all tasks to their committed offsets."""
