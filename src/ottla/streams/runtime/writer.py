@@ -47,7 +47,7 @@ class ProducerPartitioning:
         keys = output.partition_keys or output.keys
         count = self.counts[output.topic]
         if self._is_default and not has_null(keys):
-            return partitions_for_keys(cast("list[bytes]", keys), count)
+            return [0] * len(keys) if count == 1 else partitions_for_keys(cast("list[bytes]", keys), count)
         return [self._choose(output.topic, key, count) for key in keys]
 
 

@@ -249,9 +249,14 @@ class SegmentedStore:
                 yield from sorted(rows, key=itemgetter(1, 2, 0), reverse=reverse)
         elif first <= last:
             start = max(pack_time(first), floor)
+            # Closing windows are emitted from here. Their entries share a suffix, which is split once.
+            key_end = -len(_KEY_END) - _TIME_BYTES - self._layout.tail_bytes
+            suffix = None
             for local_key, value, timestamp in self.store.scan(start, pack_time(last + 1), reverse=reverse):
-                key, time, tail = split(local_key)
-                yield key, time, tail, value, timestamp
+                if local_key[key_end:] != suffix:
+                    suffix = local_key[key_end:]
+                    _, time, tail = split(local_key)
+                yield _unescape(local_key[_HEAD_BYTES:key_end]), time, tail, value, timestamp
 
     def _ordered_key(self, key: bytes, time: int, tail: bytes) -> bytes:
         """Return the local key by which ``by_time`` finds an entry."""
@@ -290,4 +295,4 @@ def escape(key: bytes) -> bytes:
 
 
 def _unescape(key: bytes) -> bytes:
-    return key.replace(b"\x00\xff", b"\x00")
+    return key.replace(b"\x00\xff", b"\x00") if 0 in key else key  # Searching for one byte is much faster.
