@@ -1,10 +1,11 @@
 """Ottla's SQL server beside Flink SQL: one broker, one run, the same input.
 
-    python bench/sql.py [--workloads filter join ...] [--engines ottla flink] [--rounds 1] [--earlier DIR]
+    python bench/sql.py [--workloads filter join ...] [--engines ottla ottla-base flink] [--rounds 1] [--earlier DIR]
 
 Each query (sql_workloads.py) runs alone, in a new engine: `ottla sql start`, exactly once and with its state on disk;
 or Flink with one slot, at least once, with its state on the heap, object reuse and mini-batches.
-Both commit at the same interval. After a run, all its results are compared with those computed from the input.
+`ottla-base` is Ottla without the extra `analytics`, so that it works off its backlog row by row.
+All commit at the same interval. After a run, all its results are compared with those computed from the input.
 
     filter                a filter that keeps half of the records, and a projection
     group-by, group-by-6  COUNT and SUM by a value column with 10,000 keys, on one partition and on six
@@ -81,7 +82,10 @@ from sql_workloads import (  # noqa: E402
 )
 from turns import SUSPENDED_MS_MAX, Engine, take_turns  # noqa: E402
 
-ENGINES = ("ottla", "flink")
+BASE = "ottla-base"
+ENGINES = ("ottla", BASE, "flink")
+WITHOUT_EXTRA = "import sys\n\nsys.modules['pyarrow'] = None\n"
+"""The ``sitecustomize`` with which a server and its workers find no pyarrow."""
 PULLS_PER_SECOND = 200
 PULL_CLIENTS = 20
 PULL_BACKLOG_REPEATS = 80
@@ -142,6 +146,8 @@ class Benchmark:
     """The release that is measured, if it is not this one."""
     earlier: Benchmark | None = None
     """The same for ``--earlier``, on another broker: two SQL servers on one broker would share their queries."""
+    base: Benchmark | None = None
+    """The same for the engine without the extra."""
 
     @property
     def engine(self) -> str:
@@ -154,13 +160,15 @@ class Benchmark:
     async def throughput(self, query: str) -> dict[str, list[Result]]:
         """Run a query in each engine."""
         benchmarks = dict.fromkeys(self.options.engines, self)
+        if self.base is not None:
+            benchmarks[BASE] = self.base
         if self.earlier is not None:
             benchmarks[EARLIER] = self.earlier
         try:
             return await self._compare(query, benchmarks)
         finally:
-            for release in self.releases:
-                await release._delete_topics_of(query)
+            for benchmark in benchmarks.values():
+                await benchmark._delete_topics_of(query)
 
     async def _compare(self, query: str, benchmarks: dict[str, Benchmark]) -> dict[str, list[Result]]:
         """Run a query in the engines with these names, which take turns."""
@@ -319,6 +327,9 @@ class Benchmark:
             command += ["-c", setting]
         if self.checkout is not None:
             command = in_checkout(self.checkout, command)
+        elif name.startswith(BASE):
+            (self.scratch / "sitecustomize.py").write_text(WITHOUT_EXTRA)
+            command = ["env", f"PYTHONPATH={self.scratch}", *command]
         run = Run(name, command, self.scratch / f"{name}.log")
         try:
             yield run, first_line(run.process, seconds=60).removeprefix("ready sql=")
@@ -462,6 +473,8 @@ async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
             )
 
         benchmark = await on_new_broker(scratch / "current")
+        if BASE in options.engines:
+            benchmark = replace(benchmark, base=await on_new_broker(scratch / BASE))
         if options.earlier is not None:
             earlier = replace(await on_new_broker(scratch / EARLIER), checkout=options.earlier)
             benchmark = replace(benchmark, earlier=earlier)

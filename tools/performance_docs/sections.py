@@ -33,6 +33,7 @@ SPREAD = {
 CONSUME = "consume 1000 B, librdkafka"
 ONE_BY_ONE = "produce one by one"
 SHARE_CONSUMERS = {f"consumers: {count}": str(count) for count in (1, 20)}
+BASE = "ottla-base"
 QUERIES = {
     "filter": "filter",
     "group-by": "`GROUP BY`",
@@ -219,7 +220,11 @@ def _sql(results: Results) -> Iterator[str]:
         "Queries read JSON, and commit every second. Ottla runs exactly once, with state on disk; Flink at "
         "least once, with one slot and state on a 1 GB heap. Output is verified."
     )
-    yield _engines(workloads(results, QUERIES), "flink", "Flink")
+    loads = workloads(results, QUERIES)
+    yield _engines(loads, "flink", "Flink")
+    if BASE in results.samples["filter"]["per_second"]:
+        yield "Without the extra `analytics`, which reads [backlogs in columns](reference/sql.md#backlogs-in-columns):"
+        yield _engines(loads, "flink", "Flink", ours=BASE)
     yield conditions(results)
 
 
@@ -236,14 +241,14 @@ def _streams(results: Results) -> Iterator[str]:
     yield conditions(results)
 
 
-def _engines(loads: list[Workload], other: str, name: str) -> str:
+def _engines(loads: list[Workload], other: str, name: str, ours: str = "ottla") -> str:
     header = ["records/s", "Ottla", name, "ratio", "ratio per CPU second", f"peak MB: Ottla/{name}"]
     rows = [
         [
             load.label,
-            *(load.figure("per_second", engine) for engine in ("ottla", other)),
-            *(times(load.ratio(metric, "ottla", other)) for metric in ("per_second", "per_cpu_second")),
-            "/".join(load.figure("peak_megabytes", engine) for engine in ("ottla", other)),
+            *(load.figure("per_second", engine) for engine in (ours, other)),
+            *(times(load.ratio(metric, ours, other)) for metric in ("per_second", "per_cpu_second")),
+            "/".join(load.figure("peak_megabytes", engine) for engine in (ours, other)),
         ]
         for load in loads
     ]
