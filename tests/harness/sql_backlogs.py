@@ -14,14 +14,19 @@ from typing import Any
 import fastavro
 import pytest
 
+from ottla.client import ConsumerRecord, RecordBatch
+from ottla.records.batch import BATCH_OVERHEAD, read_header
+from ottla.records.builder import BatchBuilder
+from ottla.records.scan import scan
 from ottla.sql.columnar import backlog
 from ottla.sql.operators import partials
 from ottla.streams.batch import Headers, Input
+from ottla.streams.runtime.intake import input_of
 
 NOW_MS = 1_000_000
 COLUMNS = {
-    **{"g": "INT", "n": "INT", "big": "BIGINT", "x": "DOUBLE", "word": "STRING", "tag": "STRING"},
-    **{"flag": "BOOLEAN", "seen": "TIMESTAMP", "born": "DATE", "time_ms": "BIGINT"},
+    "g": "INT", "n": "INT", "big": "BIGINT", "x": "DOUBLE", "word": "STRING", "tag": "STRING",
+    "flag": "BOOLEAN", "seen": "TIMESTAMP", "born": "DATE", "time_ms": "BIGINT",
 }
 WORDS = ["", "a", "ab", "abc", "b", "null", "é", "\uffee", "\U0001f600", "a%", "\x7f", "{,}:"]
 _USUAL: dict[str, Callable[[Random], Any]] = {
@@ -49,7 +54,7 @@ _UNTIDY_JSON = [
     *(b"true", b"True", b"nul", b"nullx", b"[1]", b'{"g":1}', b""),
 ]
 _AVRO_TYPES = {
-    **{"INT": "int", "BIGINT": "long", "DOUBLE": "double", "STRING": "string", "BOOLEAN": "boolean"},
+    "INT": "int", "BIGINT": "long", "DOUBLE": "double", "STRING": "string", "BOOLEAN": "boolean",
     "TIMESTAMP": {"type": "long", "logicalType": "timestamp-millis"},
     "DATE": {"type": "int", "logicalType": "date"},
 }
@@ -101,7 +106,7 @@ def choose_path(monkeypatch: pytest.MonkeyPatch, *, in_columns: bool) -> Counter
         return batches
     if (missing := backlog.missing_requirement()) is not None:
         pytest.skip(missing)
-    from ottla.sql.columnar.path import ColumnarPath  # noqa: PLC0415 - it needs the extra
+    from ottla.sql.columnar.path import ColumnarPath
 
     for name, value in (("BATCH_RECORDS_MIN", 1), ("PART_RECORDS_MIN", 1), ("SKIPPED_BATCHES_MAX", 0)):
         monkeypatch.setattr(backlog, name, value)
@@ -118,6 +123,16 @@ def choose_path(monkeypatch: pytest.MonkeyPatch, *, in_columns: bool) -> Counter
     for name in ("state_rows", "results"):
         monkeypatch.setattr(ColumnarPath, name, counted(getattr(ColumnarPath, name)))
     return batches
+
+
+def fetched(records: Input) -> Input:
+    """Return records as a worker queues them while it reads columns."""
+    builder = BatchBuilder(base_offset=records.offsets[0])
+    builder.fill(records.timestamps, records.keys, records.values, dict(enumerate(records.headers or ())))
+    data = memoryview(builder.build())
+    header = read_header(data)
+    body = data[BATCH_OVERHEAD:]
+    return input_of(RecordBatch((records.topic, 0), header, body, scan(header, body), ConsumerRecord), packed=True)
 
 
 class Case:

@@ -24,7 +24,8 @@ from ottla.streams.task import Task
 
 log = CommandLog('''CREATE STREAM s (id BIGINT KEY, n INT, word STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
     CREATE STREAM c AS SELECT id, n * 2 AS twice, word FROM s WHERE n IN (1) AND word LIKE 'a%' AND ROWTIME > 39000;
-    CREATE TABLE t AS SELECT word, COUNT(*) AS total, MIN(n) AS low FROM s WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY word;''')
+    CREATE TABLE t AS SELECT word, COUNT(*) AS total, MIN(n) AS low FROM s
+        WINDOW TUMBLING (SIZE 1 MINUTE) GROUP BY word;''')
 for query in log.catalog.queries.values():
     outputs = []
     run = LocalRun(topology_of(query, "q"), 1, outputs.append)

@@ -14,7 +14,7 @@ import pytest
 
 from harness import seeds
 from harness.memory_registry import MemoryRegistry
-from harness.sql_backlogs import NOW_MS, Case, choose_path
+from harness.sql_backlogs import NOW_MS, Case, choose_path, fetched
 from harness.sql_log import CommandLog
 from ottla.formats.registry_client import RegistryClient
 from ottla.sql.formats.schemas import Schemas
@@ -52,7 +52,9 @@ def outcome(query: Query, schemas: Schemas, backlogs: list[list[Input]], random:
     seen: dict[str, list[Any]] = defaultdict(list)
 
     def record(output: Output) -> None:
-        columns = output.keys, output.values, output.timestamps, output.headers or repeat(())
+        # A dead letter has a stack trace, which depends on what its reader has seen before.
+        headers = None if output.topic == "dead" else output.headers
+        columns = output.keys, output.values, output.timestamps, headers or repeat(())
         seen[output.topic] += zip(*columns, strict=False)
 
     def warn(subject: str, message: str) -> None:
@@ -66,6 +68,7 @@ def outcome(query: Query, schemas: Schemas, backlogs: list[list[Input]], random:
         lambda _: None,
         tap=record,
         failed=lambda error: seen["skipped"].append(str(error)),
+        dead_letter_topic="dead",
         on_dropped=seen["dropped"].append,
         future=FutureTimestamps(0, lambda: NOW_MS, Ordering(topology.split()).windowed_topics),
         clock=lambda: NOW_MS,
@@ -96,14 +99,18 @@ def compare(seed: int, value_format: str, *, aggregates: bool) -> Counter[str]:
     limits = {"UNCOALESCED_RECORDS": (0, 20), "PARTIAL_KEYS_MAX": (12, 50, 1000), "RUNS_MAX": (2, 64)}
     limits["PARTIAL_ROWS_MAX"] = (70, 1000)
     chosen = {name: random.choice(values) for name, values in limits.items()}
+    merged_records = random.choice((1, 1, 20))
+    packed_share = random.choice((0, 0.7, 1))
+    packed = [[fetched(batch) if random.random() < packed_share else batch for batch in own] for own in backlogs]
     outcomes = []
     for in_columns in (False, True):
         with pytest.MonkeyPatch.context() as monkeypatch:
             batches = choose_path(monkeypatch, in_columns=in_columns)
-            monkeypatch.setattr(queues, "MERGED_RECORDS", 1)
+            monkeypatch.setattr(queues, "MERGED_RECORDS", merged_records)
+            monkeypatch.setattr(queues, "COLUMNS_FACTOR", 1)  # States are counted, and forwarded, after whole batches.
             for name, value in chosen.items():
                 monkeypatch.setattr(partials, name, value)
-            outcomes.append(outcome(query, schemas, backlogs, Random(seed)))
+            outcomes.append(outcome(query, schemas, packed if in_columns else backlogs, Random(seed)))
     general, columnar = outcomes
     for name in sorted({*general, *columnar}):
         assert columnar[name] == general[name], f"{name} of seed {seed}: {case.statements}"
