@@ -25,8 +25,16 @@ from ottla.streams.runtime.intake import input_of
 
 NOW_MS = 1_000_000
 COLUMNS = {
-    "g": "INT", "n": "INT", "big": "BIGINT", "x": "DOUBLE", "word": "STRING", "tag": "STRING",
-    "flag": "BOOLEAN", "seen": "TIMESTAMP", "born": "DATE", "time_ms": "BIGINT",
+    "g": "INT",
+    "n": "INT",
+    "big": "BIGINT",
+    "x": "DOUBLE",
+    "word": "STRING",
+    "tag": "STRING",
+    "flag": "BOOLEAN",
+    "seen": "TIMESTAMP",
+    "born": "DATE",
+    "time_ms": "BIGINT",
 }
 WORDS = ["", "a", "ab", "abc", "b", "null", "é", "\uffee", "\U0001f600", "a%", "\x7f", "{,}:"]
 _USUAL: dict[str, Callable[[Random], Any]] = {
@@ -38,7 +46,7 @@ _USUAL: dict[str, Callable[[Random], Any]] = {
     "TIMESTAMP": lambda random: random.randint(-5, 500),
     "DATE": lambda random: random.randint(-5, 5),
 }
-_EXTREME: dict[str, list[Any]] = {
+EXTREME: dict[str, list[Any]] = {
     "INT": [0, 2**31 - 1, -(2**31), 46_341],
     "BIGINT": [0, 2**63 - 1, -(2**63), 2**53 + 1, 2**42, 1 - 2**42, 10**18 - 1, 1 - 10**18, 2**31],
     "DOUBLE": [0.0, -0.0, 1e308, 5e-324, 2**53 + 1, 0],
@@ -47,14 +55,18 @@ _EXTREME: dict[str, list[Any]] = {
     "TIMESTAMP": [2**63 - 1, -(2**63)],
     "DATE": [2**31 - 1, -(2**31)],
 }
-_UNTIDY_JSON = [
+UNTIDY_JSON = [
     *(b"-0", b"-0.0", b"1.0", b"1.5", b"1e2", b"01", b"1.", b".5", b"-", b"+1", b"0x10", b"2147483648", b"NaN"),
     *(b"99999999999999999999", b"0.1000000000000000055511151231257827021181583404541015625", b"9007199254740993.0"),
     *(b'"7"', b'"true"', b'"1970-01-02"', b'"\\u00e9"', b'"\\ud800"', b'"\xff"', b'"\xed\xa0\x80"', b'"\t"', b'"a'),
     *(b"true", b"True", b"nul", b"nullx", b"[1]", b'{"g":1}', b""),
 ]
 _AVRO_TYPES = {
-    "INT": "int", "BIGINT": "long", "DOUBLE": "double", "STRING": "string", "BOOLEAN": "boolean",
+    "INT": "int",
+    "BIGINT": "long",
+    "DOUBLE": "double",
+    "STRING": "string",
+    "BOOLEAN": "boolean",
     "TIMESTAMP": {"type": "long", "logicalType": "timestamp-millis"},
     "DATE": {"type": "int", "logicalType": "date"},
 }
@@ -241,7 +253,7 @@ class Case:
         row = {name: None if random.random() < self._null_share else value for name, value in row.items()}
         if random.random() < 0.02:
             name = random.choice(self._order)
-            row[name] = random.choice(_EXTREME[COLUMNS.get(name, "STRING")])
+            row[name] = random.choice(EXTREME[COLUMNS.get(name, "STRING")])
         return row | {"time_ms": time} if "time_ms" in row else row
 
     def _value(self, row: dict[str, Any], schema_id: int = 1) -> bytes:
@@ -305,5 +317,5 @@ class Case:
                 values[index] = random.choice((b"{%s,%s" % (extra, value[1:]), b"%s,%s}" % (value[:-1], extra)))
             case _:
                 fields = {name: json.dumps(item, ensure_ascii=False).encode() for name, item in row.items()}
-                fields[random.choice(self._order)] = random.choice(_UNTIDY_JSON)
+                fields[random.choice(self._order)] = random.choice(UNTIDY_JSON)
                 values[index] = self._object(list(fields.items()))

@@ -5,8 +5,9 @@ from __future__ import annotations
 
 import asyncio
 import json
+import re
 from collections import Counter, defaultdict
-from itertools import repeat
+from itertools import product, repeat
 from random import Random
 from typing import Any, cast
 
@@ -14,7 +15,7 @@ import pytest
 
 from harness import seeds
 from harness.memory_registry import MemoryRegistry
-from harness.sql_backlogs import NOW_MS, Case, choose_path, fetched
+from harness.sql_backlogs import COLUMNS, EXTREME, NOW_MS, UNTIDY_JSON, WORDS, Case, choose_path, fetched
 from harness.sql_log import CommandLog
 from ottla.formats.registry_client import RegistryClient
 from ottla.sql.formats.schemas import Schemas
@@ -126,3 +127,76 @@ def test_both_paths_have_the_same_outcome(seed: int, kind: str, value_format: st
     cases = range(seed * QUERIES, (seed + 1) * QUERIES)
     counts = [compare(case, value_format, aggregates=kind == "state_rows")[kind] for case in cases]
     assert sum(counts) >= 2 * QUERIES, "too few batches have taken the columnar path"
+
+
+def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "") -> None:
+    """Give each record a batch of its own, so that no other one sends it down the general path."""
+    columns = ", ".join(f"{name} {data_type}" for name, data_type in COLUMNS.items())
+    (query,) = CommandLog(
+        f"CREATE STREAM s (id INT KEY, {columns}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON'{options});"
+        f"CREATE {'TABLE' if 'GROUP BY' in select else 'STREAM'} r AS {select};"
+    ).catalog.queries.values()
+    records = enumerate(zip(keys or repeat(bytes(4)), values, strict=False))
+    backlog = [Input("s", [key], [value], [offset], [offset], offset + 1) for offset, (key, value) in records]
+    outcomes = []
+    for in_columns in (False, True):
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            batches = choose_path(monkeypatch, in_columns=in_columns)
+            monkeypatch.setattr(queues, "MERGED_RECORDS", 1)
+            monkeypatch.setattr(queues, "COLUMNS_FACTOR", 1)
+            monkeypatch.setattr(partials, "UNCOALESCED_RECORDS", 0)
+            outcomes.append(outcome(query, Schemas(None), [backlog], Random(0)))
+    assert outcomes[1] == outcomes[0]
+    assert batches
+
+
+@pytest.mark.parametrize("is_selected", [True, False])
+@pytest.mark.parametrize("name", ["n", "big", "x", "word", "flag", "seen", "born"])
+def test_each_notation_of_a_value(name: str, is_selected: bool) -> None:
+    extremes = [json.dumps(value).encode() for value in EXTREME[COLUMNS[name]]]
+    usual = {"word": b'"a"', "flag": b"false"}.get(name, b"1")
+    values = [b'{"g":1,"%s":%s}' % (name.encode(), text) for text in (usual, b"null", *extremes, *UNTIDY_JSON)]
+    compare_each(f"SELECT id, {name if is_selected else 'g'} FROM s", values)
+
+
+@pytest.mark.parametrize("first", [b'{"n":1}', b'{"n":1,"N":2}', b'{"N":1,"n":2}', b'{"n":1,"n":2}'])
+def test_each_shape_of_an_object(first: bytes) -> None:
+    others = [b'{"N":3}', b'{"n":4}', b'{"n":5,"N":6}', b'{"N":7,"n":8}', b"", b"{}", b"null", b'{"\\u006e":9}']
+    compare_each("SELECT id, n FROM s", [first, *others * 3])
+
+
+def test_each_key_and_timestamp() -> None:
+    keys = [bytes(4), None, b"", b"123", b"12345", bytes(8), b'"\xff\xff\xff']
+    cases = list(product(keys, [b"5", b"0", b"-1", b"null", b"9" * 18]))
+    values = [b'{"time_ms":%s}' % time for _, time in cases]
+    compare_each("SELECT id, id + 0 AS own FROM s", values, [key for key, _ in cases], ", TIMESTAMP='time_ms'")
+
+
+@pytest.mark.parametrize(
+    "expression",
+    [
+        *(f"{left} {operator} {right}" for operator in "+-*/%" for left, right in (("n", "g"), ("big", "time_ms"))),
+        *("-n", "CAST(big AS INT)", "big * big * big", "big / x", "x * x * x - x", "big = x", "big IS DISTINCT FROM x"),
+        *("n + 1 > 0", "n + 1 IS NULL", "COALESCE(CAST(-n AS BIGINT), 7)", "n = 0 OR g / n > 0", "NOT (n < g)"),
+        *("flag AND n > 0", "flag OR n > 0", "CASE WHEN flag THEN n END", "CASE n WHEN g THEN 1 ELSE 2 END"),
+        *("word", "word > 'a'", "word NOT LIKE '%b'", "word NOT IN ('a', 'null')", "n NOT BETWEEN g AND 0"),
+    ],
+)
+def test_each_pair_of_extreme_operands(expression: str) -> None:
+    candidates = {
+        "INT": [None, -7, -1, 2, *EXTREME["INT"]],
+        "BIGINT": [None, -7, -1, 2, *EXTREME["BIGINT"]],
+        "DOUBLE": [None, -2.5, 2**53, 10**17, 0, -0.0],
+        "STRING": [None, *WORDS, *EXTREME["STRING"]],
+        "BOOLEAN": [None, True, False],
+    }
+    names = [name for name in COLUMNS if re.search(rf"\b{name}\b", expression)]
+    rows = (dict(zip(names, row, strict=True)) for row in product(*(candidates[COLUMNS[name]] for name in names)))
+    compare_each(f"SELECT id, {expression} AS c FROM s", [json.dumps(row, ensure_ascii=False).encode() for row in rows])
+
+
+@pytest.mark.parametrize("sign", [1, -1])
+@pytest.mark.parametrize("size", [2**42 - 1, 10**18 - 1])
+def test_large_aggregates(sign: int, size: int) -> None:
+    values = [b'{"big":1}', *[b'{"big":%d}' % (sign * size)] * 40]
+    compare_each("SELECT id, SUM(big), AVG(big), MIN(big), MAX(big) FROM s GROUP BY id", values)
