@@ -122,6 +122,7 @@ def choose_path(monkeypatch: pytest.MonkeyPatch, *, in_columns: bool) -> Counter
 
     for name, value in (("BATCH_RECORDS_MIN", 1), ("PART_RECORDS_MIN", 1), ("SKIPPED_BATCHES_MAX", 0)):
         monkeypatch.setattr(backlog, name, value)
+    monkeypatch.setattr(backlog, "IMPORT_RECORDS_MIN", 0)
     monkeypatch.setattr(partials, "RUN_ROWS_MIN", 2)
 
     def counted(method: Callable[..., Any]) -> Callable[..., Any]:

@@ -63,6 +63,19 @@ class Batch(Struct, frozen=True):
     def __len__(self) -> int:
         return len(self.keys)
 
+    @property
+    def is_deferred(self) -> bool:
+        """True if its source has read it as ``Columns``."""
+        values: object = self.values
+        return isinstance(values, Deferred)
+
+    def deserialized(self) -> "Batch":
+        """Return the records with lists in place of ``Deferred`` columns."""
+        if not self.is_deferred:
+            return self
+        offsets = self.offsets and list(self.offsets)
+        return Batch(list(self.keys), list(self.values), self.timestamps, self.headers, offsets)
+
     def chosen(self, indexes: Sequence[int]) -> "Batch":
         """Return the records with these indexes, which may repeat."""
         return Batch(*[_chosen(column, indexes) for column in self._columns()])

@@ -14,13 +14,13 @@ from msgspec.structs import replace
 from analytics.decoding.topics import Table, batches
 from harness import seeds
 from ottla.analytics.decoding import TopicDecoder, WiderColumnsError
-from ottla.formats.values import json_scan
 from ottla.analytics.decoding.columns import UNKNOWN, declared_type, to_arrow
 from ottla.analytics.decoding.inference import widen
 from ottla.analytics.decoding.json_rows import JsonRows, read_flat
 from ottla.analytics.decoding.scalars import scalar_converter
 from ottla.analytics.decoding.vectorized import vectorized
 from ottla.analytics.decoding.writers import parse_json
+from ottla.formats.values import json_scan
 
 FIELDS = {"i": "1", "s": '"é\\n"', "b": "true", "m": "19.99", "f": "1e-30", "d": '"2024-02-29"', "n": '{"x": [1]}'}
 FLAT = {"i": "-10", "s": '"é, }"', "b": "true", "m": "19.99", "d": '"2024-02-29"', "t": '"2024-02-29T10:00:00.5Z"'}

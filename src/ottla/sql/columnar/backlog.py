@@ -1,17 +1,18 @@
 """When a query that qualifies begins to use columns. Until a task has a long backlog, pyarrow is not imported."""
 
 import sys
+from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from importlib import import_module
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, TypeVar
 
 from ottla.runtime.logging import get_logger
 from ottla.sql.columnar.rule import ColumnarPlan, columnar_plan
 from ottla.sql.formats.schemas import Schemas
 from ottla.sql.plan.commands import Query
-from ottla.streams.batch import Batch, Columns, Deferred, Input
+from ottla.streams.batch import Batch, Columns, Input
 
 if TYPE_CHECKING:
     from ottla.sql.columnar.grouping import StateRows
@@ -19,8 +20,12 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
-BACKLOG_RECORDS_MIN: Final = 100_000
-"""How many records a task takes without catching up before it imports pyarrow. They cost about as much."""
+T = TypeVar("T")
+
+BACKLOG_RECORDS_MIN: Final = 10_000
+"""A task has a backlog when it has taken so many records without catching up."""
+IMPORT_RECORDS_MIN: Final = 100_000
+"""How many records of backlogs a query takes before it imports pyarrow. They cost about as much as the import."""
 BATCH_RECORDS_MIN: Final = 256
 PART_RECORDS_MIN: Final = 32
 """Fewer records are decoded faster one by one, and fewer decoded ones are computed faster so."""
@@ -36,48 +41,50 @@ class Backlog:
         self.plan = plan
         self._schemas = schemas
         self._path: ColumnarPath | None = None
+        self._records_before_import = 0
         self._unusual_batches = 0
         self._skips_left = 0
 
     def read(self, records: Input, backlog_records: int) -> Columns | None:
         """Implement ``ReadColumns``."""
-        if len(records.offsets) < BATCH_RECORDS_MIN:
+        if len(records.offsets) < BATCH_RECORDS_MIN or backlog_records < BACKLOG_RECORDS_MIN:
             return None
         if self._path is None:
-            if backlog_records < BACKLOG_RECORDS_MIN or missing_requirement() is not None:
+            self._records_before_import += len(records.offsets)
+            if self._records_before_import < IMPORT_RECORDS_MIN or missing_requirement() or not _can_import():
                 return None
-            self._path = _load(self.plan, self._schemas)
-        if self._skips_left or self._path is None:
-            self._skips_left = max(0, self._skips_left - 1)
+            from ottla.sql.columnar.path import ColumnarPath  # noqa: PLC0415
+
+            self._path = ColumnarPath(self.plan, self._schemas or Schemas(None))
+        if self._skips_left:
+            self._skips_left -= 1
             return None
         try:
             return self._path.decode(records)
         except ValueError:
-            return self._give_up()
+            self._count_unusual_batch()
+            return None
 
     def state_rows(self, batch: Batch) -> "StateRows | None":
         """Return the rows of an aggregation as the states of groups with one row each."""
-        if self._path is None or not _has_columns(batch):
-            return None
-        try:
-            rows = self._path.state_rows(batch)
-        except ValueError:
-            return self._give_up()
-        self._unusual_batches = 0
-        return rows
+        return None if self._path is None else self._compute(self._path.state_rows, batch)
 
     def results(self, batch: Batch) -> Batch | None:
         """Return the records for the sink of a query without an aggregation."""
-        if self._path is None or not _has_columns(batch):
+        return None if self._path is None else self._compute(self._path.results, batch)
+
+    def _compute(self, function: Callable[[Batch], T], batch: Batch) -> T | None:
+        if not batch.is_deferred or len(batch) < PART_RECORDS_MIN:
             return None
         try:
-            results = self._path.results(batch)
+            result = function(batch)
         except ValueError:
-            return self._give_up()
+            self._count_unusual_batch()
+            return None
         self._unusual_batches = 0
-        return results
+        return result
 
-    def _give_up(self) -> None:
+    def _count_unusual_batch(self) -> None:
         self._skips_left = min(self._unusual_batches, SKIPPED_BATCHES_MAX)
         self._unusual_batches += 1
 
@@ -104,14 +111,6 @@ def missing_requirement() -> str | None:
     return "the extra is missing: pip install 'ottla[analytics]'"
 
 
-def _load(plan: ColumnarPlan, schemas: Schemas | None) -> "ColumnarPath | None":
-    if not _can_import():
-        return None
-    from ottla.sql.columnar.path import ColumnarPath  # noqa: PLC0415
-
-    return ColumnarPath(plan, schemas or Schemas(None))
-
-
 @cache
 def _can_import() -> bool:
     """A broken installation of pyarrow must not stop a query that runs without it."""
@@ -121,8 +120,3 @@ def _can_import() -> bool:
         log.warning("backlogs are processed row by row, because pyarrow cannot be imported", error=error)
         return False
     return True
-
-
-def _has_columns(batch: Batch) -> bool:
-    values: object = batch.values
-    return isinstance(values, Deferred) and len(values) >= PART_RECORDS_MIN

@@ -224,7 +224,7 @@ def _field_numbers(columns: Sequence[Column], names: Sequence[str], count: int) 
     numbers = {name.upper(): number for number, name in enumerate(names)}
     if len(numbers) < len(names) or len({column.name.upper() for column in columns}) < len(columns):
         raise ValueError("names differ only in case")
-    if len(names) > FIELDS_MAX or len(names) * count > VALUES_MAX:
+    if len(names) > FIELDS_MAX or max(len(names), 1) * count > VALUES_MAX:
         raise ValueError("the batch has too many values")
     return [numbers.get(column.name.upper()) for column in columns]
 

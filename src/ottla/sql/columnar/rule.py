@@ -15,6 +15,8 @@ from ottla.sql.plan import ir, steps
 from ottla.sql.plan.commands import Query
 from ottla.sql.plan.relation import ROWTIME, Column, Relation
 
+CLAUSE_BYTES_MAX: Final = 4096
+"""Each part of a clause, even a literal, becomes an array. Together they may take about so much for each row."""
 INTEGERS: Final = ("int32", "int64")
 NUMBERS: Final = (*INTEGERS, "float64")
 TIMES: Final = ("timestamp", "date")
@@ -142,6 +144,9 @@ def _check_aggregate(step: steps.Aggregate, *, merges_updates: bool) -> None:
 def _check_clause(expressions: Sequence[ir.Expression]) -> None:
     for expression in expressions:
         _check(expression)
+    parts = [part for expression in expressions for part in ir.walk(expression)]
+    texts = [part.encoded for part in parts if isinstance(part, ir.Constant) and isinstance(part.encoded, str)]
+    _require(8 * len(parts) + sum(map(len, texts)) <= CLAUSE_BYTES_MAX, "an expression is too long")
     _require(not is_metered(expressions), "its work for each row is limited")
 
 

@@ -29,7 +29,7 @@ PARTIAL_ROWS_MAX: Final = 500_000
 """Partial states are sent on when there are this many, or they have this many rows."""
 RUN_ROWS_MIN: Final = 128
 """Fewer consecutive rows of one pane are added faster one by one than in columns."""
-RUNS_MAX: Final = 64
+RUNS_MAX: Final = 16
 """How many runs wait in columns before they are merged. Each may keep the arrays of its whole batch in memory."""
 
 
@@ -92,6 +92,7 @@ class PartialAggregate(Operator):
                 context.drop("null key", batch, [index])
             self._add_columns(in_columns)
             return
+        batch = batch.deserialized()
         if self._partials.rows > UNCOALESCED_RECORDS and not has_future_records:
             self._add(self._loops.add_records, batch)
             return

@@ -560,7 +560,7 @@ def _select_in_columns(
     backlog: Backlog, select: Callable[[Context, Batch], Batch], context: Context, batch: Batch
 ) -> Batch:
     results = backlog.results(batch)
-    return select(context, batch) if results is None else results
+    return select(context, batch.deserialized()) if results is None else results
 
 
 def _join_warnings(step: steps.Join, environment: Environment) -> JoinWarnings:

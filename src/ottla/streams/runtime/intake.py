@@ -9,11 +9,11 @@ stable offset under ``read_committed``. So markers, open transactions and empty 
 """
 
 from collections import deque
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from math import inf
 from typing import Any, Final, Protocol
 
-from ottla.client import RecordBatch, TopicPartition
+from ottla.client import BytesColumn, RecordBatch, TopicPartition
 from ottla.streams.batch import Input, Packed
 from ottla.streams.event_time.reorder import is_cursor_key
 from ottla.streams.event_time.watermark import WatermarkBound
@@ -264,10 +264,8 @@ class Intake:
 
 def input_of(batch: RecordBatch, *, packed: bool = False) -> Input:
     """Return a batch as a task takes it."""
-    columns: tuple[Any, Any, list[int], Any]
-    if packed:
-        columns = Packed.of(batch.keys), Packed.of(batch.values), batch.timestamps.tolist(), batch.offsets
-    else:
-        columns = batch.keys.to_list(), batch.values.to_list(), batch.timestamps.tolist(), batch.offsets.tolist()
+    take: Callable[[BytesColumn], Any] = Packed.of if packed else BytesColumn.to_list
+    offsets: Any = batch.offsets if packed else batch.offsets.tolist()
     headers = batch.headers
+    columns = take(batch.keys), take(batch.values), batch.timestamps.tolist(), offsets
     return Input(batch.topic, *columns, batch.next_offset, headers if any(headers) else None)

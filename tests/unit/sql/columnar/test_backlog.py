@@ -30,7 +30,7 @@ for query in log.catalog.queries.values():
     outputs = []
     run = LocalRun(topology_of(query, "q"), 1, outputs.append)
     task = run.tasks[0]
-    for start in range(0, 120_000, 5000):
+    for start in range(0, 130_000, 5000):
         offsets = list(range(start, start + 5000))
         times = [offset // 3 for offset in offsets]
         task.add(Input("s", [bytes(8)] * 5000, [b'{{"n":1,"word":"a"}}'] * 5000, times, offsets, start + 5000))
@@ -49,7 +49,7 @@ def path_and_imports(*, lags: bool, before: str = "") -> list[str]:
     done = subprocess.run(command, cwd=Path(__file__).parents[3], capture_output=True, text=True, check=False)
     assert done.returncode == 0, done.stderr
     lines = done.stdout.splitlines()
-    assert lines[:2] == ['{"TWICE":2,"WORD":"a"}', '{"TOTAL":120000,"LOW":1}']
+    assert lines[:2] == ['{"TWICE":2,"WORD":"a"}', '{"TOTAL":130000,"LOW":1}']
     return lines[2:]
 
 

@@ -59,6 +59,7 @@ def test_these_queries_qualify(select: str) -> None:
         ("id, CAST(x AS INT) FROM s", "it uses CAST of DOUBLE"),
         ("id, word + tag FROM s", "it uses + of STRING"),
         ("id, n FROM s WHERE " + " OR ".join(["word LIKE '%a%'"] * 40), "its work for each row is limited"),
+        (f"id, n FROM s WHERE word = '{'a' * 5000}'", "an expression is too long"),
         ("word, SUM(x) FROM s GROUP BY word", "it uses SUM of DOUBLE"),
         ("word, MAX(tag) FROM s GROUP BY word", "it uses MAX of STRING"),
         ("word, COUNT(DISTINCT n) FROM s GROUP BY word", "it uses COUNT(DISTINCT)"),
