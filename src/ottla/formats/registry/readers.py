@@ -2,6 +2,7 @@
 
 This is the only code that goes from a record to its schema, its Protobuf message and its payload. Callers differ in two
 functions: how a schema is found (a method of ``SchemaCache``), and what its payloads are decoded into.
+``sql.columnar`` bypasses it only for whole batches of plain Avro: one id in every prefix, no such header, and no rules.
 """
 
 from collections.abc import Callable
