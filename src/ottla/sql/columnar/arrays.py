@@ -6,12 +6,13 @@ Arrays are made of buffers, and kernels get no Python value: pyarrow's own conve
 from array import array
 from collections.abc import Mapping, Sequence
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from ottla.formats.types.model import Kind
+from ottla.records.scan import slices
 from ottla.sql.columnar import loops
 from ottla.streams.batch import Packed
 
@@ -36,6 +37,12 @@ class Joined:
         self.count = len(sizes)
         self.sizes = of_buffer(sizes, pa.int32())
         self.ends = loops.ends_of(sizes)
+
+    def take(self, indexes: pa.Array | None) -> list[bytes | None]:
+        """Return some items as objects, or all."""
+        columns = [of_buffer(self.ends, pa.int32())[:-1], self.sizes]
+        starts, sizes = (view(column if indexes is None else column.take(indexes)) for column in columns)
+        return slices(self.data, _copy(starts), _copy(sizes))
 
     def as_text(self) -> pa.Array:
         """Return strings, with an empty one for null. Raises ``ValueError`` unless each is UTF-8."""
@@ -95,8 +102,12 @@ def view(numbers: pa.Array) -> Sequence[int]:
     return data.cast("i" if width == 4 else "q")
 
 
+def _copy(numbers: Sequence[int]) -> "array[int]":
+    return array("i", cast("memoryview", numbers).tobytes())
+
+
 def to_list(values: pa.Array) -> list[Any]:
     if values.type == pa.int64() and len(values) and not values.null_count:
-        return list(view(values))
+        return cast("memoryview", view(values)).tolist()
     result: list[Any] = values.to_pylist()
     return result

@@ -117,7 +117,7 @@ class ColumnarPath:
         if sink.timestamp_column is None and _has_same_keys(self._source, sink):
             objects = _json_objects(sink, rows)
             serialized = cast("Deferred", batch.keys).serialized
-            keys = Serialized(take(list(serialized), indexes) if sink.key_columns else [None] * rows.count)
+            keys = Serialized(arrays.Joined(serialized).take(rows.indexes) if sink.key_columns else [None] * rows.count)
         else:
             keys = take(list(batch.keys), indexes)
         return Batch(
