@@ -86,8 +86,7 @@ class PartialAggregate(Operator):
     def process(self, batch: Batch) -> None:
         context = self._context
         has_future_records = self._windows is not None and context.future_records(batch)
-        in_columns = None if self._backlog is None or has_future_records else self._backlog.state_rows(batch)
-        if in_columns is not None and self._partials.rows + len(in_columns) > UNCOALESCED_RECORDS:
+        if not has_future_records and (in_columns := self._in_columns(batch)) is not None:
             for index in in_columns.keyless:
                 context.drop("null key", batch, [index])
             self._add_columns(in_columns)
@@ -121,6 +120,15 @@ class PartialAggregate(Operator):
         self._take_partials()
         self._partials.in_columns.clear()
         self._partials.lagging.discard(self)
+
+    def _in_columns(self, batch: Batch) -> "StateRows | None":
+        """Return the rows of a batch, if they are to be added in columns."""
+        rows = None if self._backlog is None else self._backlog.state_rows(batch)
+        if rows is None or self._partials.rows + len(rows) <= UNCOALESCED_RECORDS:
+            return None
+        # Windows in the same task may report late rows during the batch, between the rows without a key.
+        has_own_windows = self._windows is not None and self._closes_at_once
+        return None if rows.keyless and has_own_windows else rows
 
     def _add(self, loop: Loop, batch: Batch) -> None:
         self._leave_columns()

@@ -129,6 +129,11 @@ def test_both_paths_have_the_same_outcome(seed: int, kind: str, value_format: st
     assert sum(counts) >= 2 * QUERIES, "too few batches have taken the columnar path"
 
 
+def test_late_rows_and_those_without_a_key_are_reported_in_their_order() -> None:
+    """A case that has failed once: it needs no repartition, so one task reports both."""
+    assert compare(1048, "JSON", aggregates=True)
+
+
 def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "") -> None:
     """Give each record a batch of its own, so that no other one sends it down the general path."""
     columns = ", ".join(f"{name} {data_type}" for name, data_type in COLUMNS.items())
