@@ -16,6 +16,7 @@ from harness.tables import each_row
 from ottla.client.sync import Producer
 from ottla.formats import AvroSerializer
 
+SOAK = [pytest.mark.soak, pytest.mark.timeout(3600)]
 LINES = Path(__file__).with_name("same_answers.sql").read_text(encoding="utf-8").splitlines()
 # These describe the server, so the answers cannot be the same.
 ABOUT_THE_SERVER = re.compile(r"has_\w+_privilege|current_schemas")
@@ -65,7 +66,7 @@ def test_listed_queries_have_the_same_answers(both, sales, line):
     assert not difference(statement, ours, theirs)
 
 
-@pytest.mark.parametrize("count", [50, pytest.param(2000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count", [50, pytest.param(2000, marks=SOAK)])
 def test_generated_statements_have_the_same_answers(both, sales, count):
     rng = Random(seeds.seed())
     differences = []
@@ -86,7 +87,7 @@ def test_generated_statements_have_the_same_answers(both, sales, count):
     assert len(refusals) <= 2 + count // 100, "\n".join(refusals)
 
 
-@pytest.mark.parametrize("count_max", [100, pytest.param(10_000, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("count_max", [100, pytest.param(10_000, marks=SOAK)])
 def test_each_name_that_both_have_agrees_or_is_refused(both, count_max):
     rng = Random(seeds.seed())
     calls = [call for call in shared_calls(both[1]) if not ABOUT_THE_SERVER.fullmatch(call.name)]
