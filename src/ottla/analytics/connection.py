@@ -12,7 +12,7 @@ import duckdb
 from duckdb import StatementType
 
 from ottla.analytics.catalog import qualified, table_names
-from ottla.analytics.database import Column, Parameters, Parsed, arrow_type, may_write_files, parse
+from ottla.analytics.database import Column, Parameters, Parsed, arrow_type, attached_files, may_write_files, parse
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.files.csv import CsvSettings
@@ -21,6 +21,7 @@ from ottla.analytics.frames import register_frame
 from ottla.analytics.headers import with_lookups
 from ottla.analytics.parameters import python_value
 from ottla.analytics.result import Result
+from ottla.analytics.rewriting.fractions import defines_in
 from ottla.analytics.scans.execution import Execution, Progress
 from ottla.analytics.session import Session
 from ottla.analytics.settings import ClientSettings, TableSettings
@@ -228,6 +229,8 @@ class Connection:
 
         def start() -> list[Column]:
             self._declare_topics(statement)
+            if parsed.type == StatementType.CREATE:
+                statement.outlives_session = defines_in(statement.text, attached_files(self.database))
             if parsed.type == StatementType.SELECT:
                 signature = self._session.bind(statement)
                 if not signature.writes and not may_write_files(parsed):

@@ -129,6 +129,12 @@ def words_of(text: str) -> list[str]:
     return words
 
 
+def attached_files(database: duckdb.DuckDBPyConnection) -> list[str]:
+    """Return the names of the databases that are not in memory, in lower case."""
+    rows = database.execute("SELECT lower(database_name) FROM duckdb_databases() WHERE path IS NOT NULL").fetchall()
+    return [name for (name,) in rows]
+
+
 def batches_of(reader: pa.RecordBatchReader) -> Iterator[pa.RecordBatch]:
     """Yield the batches of a result. Arrow passes on only the text of an error, so restore DuckDB's class from it."""
     try:

@@ -12,7 +12,8 @@ from typing import Any, Final
 import msgspec
 
 from ottla.analytics.database import Column
-from ottla.analytics.rewriting.tokens import Edit, Token, edited, tokens_of
+from ottla.analytics.rewriting.aliases import edited_with_aliases
+from ottla.analytics.rewriting.tokens import Edit, Token, tokens_of
 
 NAME: Final = "_headers"
 _TYPE: Final = 'STRUCT("name" VARCHAR, "value" BLOB)[]'
@@ -36,7 +37,10 @@ _ESCAPED_BYTE: Final = re.compile(rb"""[^ -~]|['"\\]""")
 
 def with_lookups(text: str) -> str:
     """Return a statement in which ``_headers['name']`` is the text of that header."""
-    return edited(text, _conversions(tokens_of(text))) if NAME in text.lower() else text
+    if NAME not in text.lower():
+        return text
+    tokens = tokens_of(text)
+    return edited_with_aliases(text, tokens, _conversions(tokens))
 
 
 def are_headers(column: Column) -> bool:

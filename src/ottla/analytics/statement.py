@@ -35,6 +35,8 @@ class Statement:
         self.execution = Execution(cluster)
         self.stored_rows: Handle | None = None
         """The result of a statement that must run only once, because it is not a plain query."""
+        self.outlives_session = False
+        """Whether it defines a view or a macro in a file, whose other readers lack the macro for conversions."""
         self.reads_doubles = "summarize" in text.lower() and "summarize" in self.words
         """Whether its tables have doubles for the fractions without a schema. SUMMARIZE has no place for a cast."""
         self.has_fractions = False
@@ -47,7 +49,7 @@ class Statement:
     @property
     def sql(self) -> str:
         """The text for DuckDB."""
-        return with_conversions(self._spelling.text)
+        return self._spelling.text if self.outlives_session else with_conversions(self._spelling.text)
 
     @cached_property
     def words(self) -> frozenset[str]:

@@ -7,13 +7,14 @@ keeps their places, so a statement gets a conversion there::
 """
 
 import re
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from typing import Final
 
 import pyarrow as pa
 from duckdb.sqltypes import DuckDBPyType
 
-from ottla.analytics.rewriting.tokens import Edit, Token, edited, tokens_of
+from ottla.analytics.rewriting.aliases import edited_with_aliases
+from ottla.analytics.rewriting.tokens import Edit, Token, tokens_of
 
 _MACRO: Final = "ottla_double"
 # An inferred decimal has at least 20 digits, and so has whatever is computed from it, also in a user's table.
@@ -37,7 +38,10 @@ _INTERPOLATING: Final = frozenset(
 )
 _OF_LISTS: Final = frozenset(("list_median", "list_mad"))
 _BY_NAME: Final = frozenset(("list_aggregate", "list_aggr", "array_aggregate", "array_aggr", "aggregate"))
-_AFTER_ARGUMENT: Final = frozenset((",", ")", "order", "asc", "desc", "nulls", "ignore", "respect"))
+_AFTER_ARGUMENT: Final = frozenset((",", ")", "order", "asc", "desc"))
+_PAIRS_AFTER_ARGUMENT: Final = (("nulls", "first"), ("nulls", "last"), ("ignore", "nulls"), ("respect", "nulls"))
+"""Each of these words alone can be a column."""
+_SCHEMAS: Final = ("main", "system", "pg_catalog")
 _NAME_PART: Final = re.compile(rf"""'(?:[^']|'')*'|"(?:[^"]|"")*"|\.{_MACRO}\(\)|{_MACRO}\(|.""", re.DOTALL)
 
 
@@ -45,7 +49,16 @@ def with_conversions(text: str) -> str:
     """Return a statement in which the functions that interpolate get doubles for wide decimals."""
     if not any(name in text.lower() for name in _INTERPOLATING):
         return text
-    return edited(text, _conversions(tokens_of(text)))
+    tokens = tokens_of(text)
+    return edited_with_aliases(text, tokens, _conversions(tokens))
+
+
+def defines_in(text: str, databases: Collection[str]) -> bool:
+    """Return True if a statement creates a view or a macro in one of some databases, which are in lower case."""
+    names = [token.name.lower() for token in tokens_of(text)]
+    head = names[: names.index(".")] if "." in names else [""]
+    is_definition = not {"view", "macro", "function"}.isdisjoint(head) and "as" not in head
+    return is_definition and head[-1] in databases
 
 
 def without_conversions(text: str) -> str:
@@ -89,31 +102,48 @@ def _conversions(tokens: Sequence[Token]) -> Iterator[Edit]:
     words = [token.word for token in tokens] + [""] * 6
     for index, token in enumerate(tokens):
         function = token.name.lower()
-        is_defined_here = words[index - 1] in ("macro", "function", "table", "view", "with", "into")
-        if words[index + 1] != "(" or is_defined_here or function not in _INTERPOLATING | _OF_LISTS | _BY_NAME:
+        if words[index + 1] != "(" or function not in _INTERPOLATING | _OF_LISTS | _BY_NAME:
             continue
         start = index + 2
-        close = _find(words, start, (")",))
+        close = _find(words, start, _closes_call)
+        if _is_definition(words, index, close):
+            continue
         if words[close + 1 : close + 6] == ["within", "group", "(", "order", "by"]:
             start = close + 6
-        elif words[index - 1] == "." and words[index - 2] != "main" and function not in _BY_NAME:
-            yield Edit(token.start, token.start, f"{_MACRO}().")  # As in price.median().
+        elif words[index - 1] == "." and words[index - 2] not in _SCHEMAS:
+            if function not in _BY_NAME or words[start].strip("'") in _INTERPOLATING:
+                yield Edit(token.start, token.start, f"{_MACRO}().")  # As in price.median().
             continue
         if words[start] in ("distinct", "all"):
             start += 1
-        end = _find(words, start, _AFTER_ARGUMENT)
+        end = _find(words, start, _ends_argument)
         if function in _BY_NAME and words[end + 1].strip("'") not in _INTERPOLATING:
             continue
         if start < end < len(tokens):
             yield Edit(tokens[start].start, tokens[start].start, f"{_MACRO}(")
-            yield Edit(tokens[end].start, tokens[end].start, ") ")
+            yield Edit(tokens[end].start, tokens[end].start, ")")
 
 
-def _find(words: Sequence[str], start: int, wanted: Sequence[str] | frozenset[str]) -> int:
+def _is_definition(words: Sequence[str], index: int, close: int) -> bool:
+    """Return True if a name with parentheses is that of a macro or a table, with its parameters or columns."""
+    is_cte = words[close + 1] == "as" and words[close + 2] in ("(", "materialized", "not")
+    is_alias = words[index - 1] == "as" and "macro" not in words[:5] and "function" not in words[:5]
+    return is_cte or is_alias or words[index - 1] in ("macro", "function", "table", "view", "with", "into")
+
+
+def _closes_call(word: str, _following: str) -> bool:
+    return word == ")"
+
+
+def _ends_argument(word: str, following: str) -> bool:
+    return word in _AFTER_ARGUMENT or (word, following) in _PAIRS_AFTER_ARGUMENT
+
+
+def _find(words: Sequence[str], start: int, is_wanted: Callable[[str, str], bool]) -> int:
     """Return the index of the next wanted word that is not in brackets, or that of the end."""
     depth = 0
     for index in range(start, len(words)):
-        if not words[index] or (depth == 0 and words[index] in wanted and words[index - 1] != "."):
+        if not words[index] or (depth == 0 and is_wanted(words[index], words[index + 1]) and words[index - 1] != "."):
             return index
         if words[index] in ("(", "[", "{"):
             depth += 1
