@@ -86,6 +86,7 @@ class Catalog:
             for view in self._views.get(topic, ()):
                 if view.is_outdated():
                     view.create()
+        self.statement.keep_other_names(self._binds)
 
     def words(self) -> frozenset[str]:
         """Return the words of the statement, and of the views and macros that it may use."""
@@ -146,6 +147,12 @@ class Catalog:
             for view in views:
                 view.release()
         self._views.clear()
+
+    def _binds(self, text: str) -> bool:
+        try:
+            return not self.engine.bind(text, self.statement.parameters).why_unknown
+        except duckdb.Error as error:
+            raise self.statement.execution.failure or error from None
 
     def _type_advice(self, error: duckdb.Error) -> str | None:
         if not isinstance(error, duckdb.BinderException | duckdb.ConversionException):

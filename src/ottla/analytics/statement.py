@@ -1,6 +1,6 @@
 """One SQL statement, and the topics that it has opened."""
 
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from functools import cached_property
 from itertools import islice, pairwise
 from typing import Final
@@ -12,7 +12,7 @@ from ottla.analytics.database import Column, Parameters, words_of
 from ottla.analytics.engines.interface import Handle
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.rewriting.fractions import with_conversions, without_conversions
-from ottla.analytics.rewriting.spellings import Spelling, spellings
+from ottla.analytics.rewriting.spellings import Spelling, Use, other_uses, spellings
 from ottla.analytics.rewriting.tokens import tokens_of
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import Execution
@@ -45,6 +45,8 @@ class Statement:
         self._hidden_names: set[tuple[str, str]] = set()
         self._spelling = Spelling(text, {})
         self._other_spellings: Iterator[Spelling] = iter(())
+        self._other_uses: set[Use] = set()
+        self._uses_checked_for: object = None
 
     @property
     def sql(self) -> str:
@@ -77,9 +79,17 @@ class Statement:
             return False
         previous = self._spelling
         self._hidden_names = hidden
-        self._other_spellings = islice(spellings(self.text, hidden), _SPELLINGS_MAX)
+        self._other_spellings = islice(spellings(self.text, hidden, self._other_uses), _SPELLINGS_MAX)
         self._spelling = next(self._other_spellings)
         return self._spelling != previous
+
+    def keep_other_names(self, bind: Callable[[str], bool]) -> None:
+        """Undo the spelling of what is not a field, such as a key of a map. ``bind`` is that of ``other_uses``."""
+        columns = (self._hidden_names, [table.widenings for table in self.tables.values()])
+        if self._hidden_names and columns != self._uses_checked_for:
+            self._other_uses = other_uses(self.text, self._hidden_names, bind)
+            self._uses_checked_for = columns
+            self.adapt_spelling(again=True)
 
     def respell(self, missing: str) -> bool:
         """Return True if a message about a missing column is due to the spelling, and there is another one."""
