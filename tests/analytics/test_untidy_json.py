@@ -176,6 +176,13 @@ def test_a_missing_column_is_an_error_after_all_records_were_seen(db, late):
     assert "infer=" not in str(raised.value)
 
 
+def test_a_misspelled_column_does_not_read_a_large_topic_of_another_format(db, load, monkeypatch):
+    monkeypatch.setattr("ottla.analytics.catalog.LOOK_AHEAD_RECORDS", 0)
+    monkeypatch.setattr(table.Table, "look_at_all", lambda *_: pytest.fail("the topic was read"))
+    with pytest.raises(duckdb.BinderException, match="_valeu"):
+        db.sql(f"SELECT _valeu FROM {load(['a line'] * 5000)}")
+
+
 def test_a_small_topic_is_described_by_all_its_records(db, load):
     topic = load({"n": n} | ({"rare": True} if n == 9000 else {}) for n in range(18_000))
     assert "rare" in [column.name for column in db.columns(topic)]
@@ -190,13 +197,20 @@ def test_a_stream_has_the_columns_of_late_records(db, late):
     )
 
 
+def test_the_first_row_of_an_endless_result_arrives(db, late, monkeypatch):
+    monkeypatch.setattr(result, "LOOK_AHEAD_RECORDS", 100_000)
+    first = f"(SELECT n FROM {late} WHERE _offset = 0)"
+    with db.sql(f"SELECT if(range < 50_000_000, {first}, error('too far')) FROM range(1e15::BIGINT)") as rows:
+        assert rows.batches().read_next_batch()[0][0].as_py() == 0
+
+
 def test_a_long_stream_fails_only_for_the_columns_that_it_uses(db, late, monkeypatch):
     monkeypatch.setattr(result, "LOOK_AHEAD_RECORDS", 0)
     assert len(list(db.sql(f"SELECT n FROM {late}"))) == LATE + 5000
     assert "error" in [column.name for column in db.columns(late)]
 
 
-@pytest.mark.parametrize("columns", ["*", "* EXCLUDE (_key)", "COLUMNS('^[ne]')", "* LIKE '%r%'"])
+@pytest.mark.parametrize("columns", ["*", "* EXCLUDE (_key)", "COLUMNS('^[ne]')", "* LIKE '%r%'", "* REPLACE (0 AS r)"])
 def test_a_star_includes_late_fields(db, load, monkeypatch, columns):
     monkeypatch.setattr(table, "_SMALL_RECORDS", 0)
     topic = load({"n": n, "r": 1} | ({"error": 7} if n == 3000 else {}) for n in range(6000))

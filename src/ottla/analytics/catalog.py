@@ -112,8 +112,9 @@ class Catalog:
             return True
         is_widened = False
         for table in statement.tables.values():
-            # Any other error may be due to a type, but is more likely a mistake.
-            if table.is_sampled and (is_missing or table.unseen_records() <= LOOK_AHEAD_RECORDS):
+            # Any other error may be due to a type, but is more likely a mistake. So is a name that schemas lack.
+            may_be_rare = is_missing and table.decoder.is_schemaless
+            if table.is_sampled and (may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS):
                 statement.restart()
                 if table.look_at_all(statement.execution):
                     table.widenings += 1
@@ -164,8 +165,8 @@ class Catalog:
                     f"The field {named[0]} of {topic} has values of several types, so it is JSON. Use ->> '$' for "
                     'its text, try_cast for one type, or bad_records="skip" to skip rare ones.'
                 )
-            if table.is_sampled and _WRONG_TYPE.search(str(error)):
-                return 'The types were inferred from a sample. For those of all records, use infer="all".'
+            if table.is_sampled and (_WRONG_TYPE.search(str(error)) or _MISSING_COLUMN.search(str(error))):
+                return 'The columns were inferred from a sample. For those of all records, use infer="all".'
         return None
 
     def _with_quoting_hint(self, error: duckdb.Error) -> duckdb.Error:

@@ -3,7 +3,7 @@
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping
 from copy import copy
-from itertools import chain, islice
+from itertools import accumulate, chain, islice
 from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, get_args
 
@@ -206,14 +206,18 @@ class Result:
         stream = _Stream(self._session, self._statement, open_parts)
         if stream.is_finished or not self._may_widen(complete=complete):
             return stream
-        self._run_to_end()
-        self._has_final_columns = True
+        # A join or a series can have far more rows than its topics, and its reader may want only the first.
+        self._has_final_columns = self._run_to_end(None if complete else LOOK_AHEAD_RECORDS)
         return _Stream(self._session, self._statement, open_parts)
 
-    def _run_to_end(self) -> None:
-        """Run the statement, and discard its rows."""
-        if self.columns:
-            self._session.run(self._statement, lambda: deque(self._batches(lossless=True), maxlen=0))
+    def _run_to_end(self, rows_max: int | None = None) -> bool:
+        """Run the statement, and discard its rows. Return False if it was ended after more than ``rows_max``."""
+
+        def discard() -> bool:
+            counts = accumulate(map(len, self._batches(lossless=True)))
+            return all(rows_max is None or count <= rows_max for count in counts)
+
+        return not self.columns or self._session.run(self._statement, discard)
 
     def _may_widen(self, *, complete: bool) -> bool:
         statement = self._statement

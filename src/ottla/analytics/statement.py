@@ -19,7 +19,7 @@ from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.table import Table
 
 _SPELLINGS_MAX: Final = 256
-_PATTERN_WORDS: Final = ("like", "ilike", "glob", "similar", "not")
+_PATTERN_WORDS: Final = ("like", "ilike", "glob", "similar", "not", "replace")
 
 REPEATS_MAX: Final = 5
 """How often compaction can restart a statement before it has a result."""
@@ -57,7 +57,7 @@ class Statement:
     def words(self) -> frozenset[str]:
         """Its names, keywords and signs, in lower case."""
         names = [token.name.lower() for token in tokens_of(self.text)]
-        # ``* LIKE 'a%'`` is short for ``COLUMNS``.
+        # ``* LIKE 'a%'`` is short for ``COLUMNS``. ``* REPLACE`` too selects columns without reading all.
         has_pattern = any(first == "*" and second in _PATTERN_WORDS for first, second in pairwise(names))
         return frozenset([*names, "columns"] if has_pattern else names)
 
