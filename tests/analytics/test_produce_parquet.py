@@ -43,6 +43,11 @@ def test_a_row_keeps_its_values(ottla: Ottla, make_ottla_topic, tmp_path: Path) 
     assert ottla("consume", topic, "-e", "-f", "%k %v").stdout.decode() == f"18446744073709551615 {VALUE}"
 
 
+def test_nan_is_sent_with_one_warning(ottla: Ottla, make_ottla_topic, tmp_path: Path) -> None:
+    sent = ottla("produce", make_ottla_topic(1), write("0 / 0 AS x FROM range(2000)", tmp_path / "rows"))
+    assert sent.stderr.count(b"row 1 has NaN or Infinity, which strict parsers") == sent.stderr.count(b"NaN or") == 1
+
+
 def test_row_groups_from_a_compressed_pipe(ottla: Ottla, make_ottla_topic) -> None:
     topic, file = make_ottla_topic(1), io.BytesIO()
     rows = [{"n": number, "took": f"{number}s"} for number in range(2500)]

@@ -16,7 +16,15 @@ from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.reader import Reader
 from ottla.client import AuthorizationError, RecordBatch, UnknownTopicError
 from ottla.client._internal import PartitionerName, partition_function
-from ottla.formats.detection.detector import JSON_ERRORS, Detected, detect, is_envelope, is_text, names_schema
+from ottla.formats.detection.detector import (
+    JSON_ERRORS,
+    Detected,
+    detect,
+    is_envelope,
+    is_text,
+    names_schema,
+    standard_json,
+)
 from ottla.formats.detection.keys import WINDOW_BYTES
 from ottla.formats.framing import Headers, Part
 from ottla.formats.values.json_numbers import decode_json, encode_decimals
@@ -47,6 +55,8 @@ class Destination(Struct, frozen=True, kw_only=True):
     """The first known partitioner that explains the partitions of all sampled keys, or None."""
     partitions_without_windows: bool = False
     """True if all windows of a key are in the partition of that key, as SQL and streams write them."""
+    has_nan: bool = False
+    """True if any value has NaN or Infinity, so that the topic's readers are not strict parsers of JSON."""
 
 
 def sample_destination(execution: Execution, topic: str, source_formats: Mapping[Part, Detected]) -> Destination:
@@ -75,7 +85,13 @@ def sample_destination(execution: Execution, topic: str, source_formats: Mapping
         formats=formats,
         partitioner=_partitioner(batches, partitions),
         partitions_without_windows=without_windows,
+        has_nan=any(has_bare_nan(data) for data, _ in records.values.present()),
     )
+
+
+def has_bare_nan(data: bytes) -> bool:
+    """Return True if JSON has NaN or Infinity outside its strings."""
+    return (b"NaN" in data or b"Infinity" in data) and standard_json(data) != data
 
 
 def notation_of(part: Part, data: bytes, headers: Headers = ()) -> Notation:

@@ -55,7 +55,8 @@ class Encoder(Struct, frozen=True, kw_only=True):
     framer: Callable[[], Encode | None] = lambda: None
     """Returns the function that checks a payload against the schema's rules and adds the id; None without a schema.
     The first call registers a new schema, so rows that fail before it leave none behind."""
-    has_textual_times: bool = False
+    is_schemaless: bool = False
+    """True for text and JSON without a schema."""
 
 
 def schemaless_encoder(data_type: DataType, part: Part, notation: Notation) -> Encoder:
@@ -77,7 +78,7 @@ def schemaless_encoder(data_type: DataType, part: Part, notation: Notation) -> E
             )
         return payload
 
-    return Encoder(payload=encode if notation is Notation.PLAIN else checked, has_textual_times=True)
+    return Encoder(payload=encode if notation is Notation.PLAIN else checked, is_schemaless=True)
 
 
 def binary_encoder(data_type: DataType, detected: Detected) -> Encoder | None:

@@ -16,7 +16,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.analytics.field_names import FieldNames
-from ottla.analytics.writing.destination import Destination, Notation
+from ottla.analytics.writing.destination import Destination, Notation, has_bare_nan
 from ottla.analytics.writing.encoders import (
     FORMAT_OF_SCHEMA,
     Encoder,
@@ -35,6 +35,7 @@ from ottla.formats.types.conversion import Convert, expect, nullable
 from ottla.formats.types.model import INTEGER_BITS, DataType, struct_of
 from ottla.formats.types.temporal import EPOCH, epoch_milliseconds
 
+_WITHOUT_NAN: Final = "select if(isfinite(x), x, NULL), or use avro or protobuf"
 _METADATA: Final = ("_key", "_timestamp", "_headers", "_partition", "_offset")
 _SUBJECT_NOT_FOUND: Final = 40401
 
@@ -104,8 +105,11 @@ class RecordEncoder:
         self._key_encoder, self._value_encoder, warning = _encoders(
             self._key.type, self._value.type, target, registry, destination
         )
-        self.key_warning = warning
-        """Why the topic's readers may not expect these keys."""
+        self.warnings = set() if warning is None else {warning}
+        """Why the topic's readers may not expect these records."""
+        may_have_nan = any(part.kind in ("float32", "float64", "any") for part in self._value.type.walk())
+        self._checks_nan = may_have_nan and self._value_encoder.is_schemaless and not destination.has_nan
+        self._has_earlier_values = "value" in destination.notations
         self._rows_before = 0
 
     @property
@@ -113,7 +117,7 @@ class RecordEncoder:
         return bool(self._key.names) and not self._target.keep_partitions
 
     def encode(self, batch: pa.RecordBatch) -> list[Record]:
-        is_json = self._value_encoder.has_textual_times
+        is_json = self._value_encoder.is_schemaless
         cells = {name: column.values(batch, is_json=is_json) for name, column in self._columns.items()}
         nulls = [None] * len(batch)
         keys = self._each(nullable(self._key_encoder.payload), self._key.values(cells) or nulls, "key")
@@ -151,7 +155,14 @@ class RecordEncoder:
                     "all columns are NULL; say whether such rows delete their key with tombstones=True or "
                     "tombstones=False"
                 )
-        return self._value_encoder.payload(value)
+        payload = self._value_encoder.payload(value)
+        if self._checks_nan and has_bare_nan(payload):
+            if self._has_earlier_values:
+                raise ValueError(f"the topic has standard JSON, which has no NaN or Infinity; {_WITHOUT_NAN}")
+            self.warnings.add(
+                f"{self._target.topic} now has NaN or Infinity, which strict parsers of JSON refuse; {_WITHOUT_NAN}"
+            )
+        return payload
 
     def _each(self, convert: Convert, values: Sequence[Any], part: str) -> list[Any]:
         converted = []

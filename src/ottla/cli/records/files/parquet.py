@@ -7,7 +7,7 @@ import pyarrow as pa
 from pyarrow.parquet import ParquetFile
 
 from ottla.analytics.field_names import FieldNames
-from ottla.analytics.writing.destination import Notation
+from ottla.analytics.writing.destination import Notation, has_bare_nan
 from ottla.analytics.writing.encoders import schemaless_encoder
 from ottla.analytics.writing.tables import SourceColumn, with_textual_times
 from ottla.cli.options import Failure
@@ -58,6 +58,7 @@ class _RowEncoder:
     def __init__(self, schema: pa.Schema, name: str) -> None:
         self._name = name
         self._rows_before = 0
+        self._has_warned = False
         self._columns = [_column(field) for field in schema]
         row_type = struct_of([(column.name, column.type) for column in self._columns])
         self._to_json = schemaless_encoder(row_type, "value", Notation.PLAIN).payload
@@ -72,6 +73,12 @@ class _RowEncoder:
                 values.append(self._to_json(dict(zip(names, row, strict=True))))
             except (ValueError, TypeError) as error:
                 raise Failure(f"{self._name}, row {number}: {error}", _FIX_VALUE) from None
+            if not self._has_warned and has_bare_nan(values[-1]):
+                self._has_warned = True
+                say(
+                    f"warning: {self._name}, row {number} has NaN or Infinity, which strict parsers of JSON refuse; "
+                    f"{_FIX_VALUE}"
+                )
         self._rows_before += len(values)
         return values
 
