@@ -10,6 +10,7 @@ from duckdb.sqltypes import DuckDBPyType
 from msgspec import Struct
 
 from ottla.analytics.rewriting.fractions import CREATE_MACRO
+from ottla.analytics.rewriting.tokens import tokens_of
 
 RELEASE: Final = tuple(map(int, duckdb.__version__.split(".")[:2]))
 """The major and minor version of DuckDB."""
@@ -18,7 +19,6 @@ Parameters = list[Any] | dict[str, Any] | None
 
 _ERROR_CLASSES: Final = {name.lower(): kind for name, kind in vars(duckdb).items() if name.endswith("Exception")}
 
-_TOKEN_START: Final = re.compile(rb'"?(\w+|.)')
 _NESTED_STATEMENT: Final = re.compile(r"\b(as|materialized)( \()+ copy\b|\b(query|json_execute_serialized_sql) \(")
 
 SANDBOX_SPILL_MAX: Final = "16GiB"
@@ -120,13 +120,8 @@ def may_write_files(statement: Parsed) -> bool:
 
 
 def words_of(text: str) -> list[str]:
-    """Return the first word or sign of each token, in lower case. A string is only its quote."""
-    data = text.encode()  # Positions count bytes.
-    words = []
-    for position, kind in duckdb.tokenize(text):
-        if kind != duckdb.token_type.comment and (token := _TOKEN_START.match(data, position)):
-            words.append(token[1].decode(errors="replace").lower())
-    return words
+    """Return the name, word or first sign of each token, in lower case. A string is only its quote."""
+    return ["'" if token.text.startswith("'") else token.name.lower() for token in tokens_of(text)]
 
 
 def attached_files(database: duckdb.DuckDBPyConnection) -> list[str]:
