@@ -1,4 +1,4 @@
-"""Messages advise the arguments of the Python API. The command and its gateway show their options in place of these."""
+"""Messages advise the arguments of the Python API. The command, its gateway and the console show their own options."""
 
 import re
 from collections.abc import Mapping
@@ -28,3 +28,10 @@ _ARGUMENT: Final = re.compile(rf"(?<= )({'|'.join(map(re.escape, OPTIONS))})(?=[
 def for_command_line(message: str) -> str:
     """Return a message with the options of ``ottla query``."""
     return _ARGUMENT.sub(lambda match: OPTIONS[match[1]], message)
+
+
+def for_console(message: str) -> str:
+    """Return a message with the console's setting, or else with the command that has the option."""
+    options = {argument: f"`ottla query {option}`" for argument, option in OPTIONS.items()}
+    options["registry="] = "the console's setting schema.registry.url"
+    return _ARGUMENT.sub(lambda match: options[match[1]], message)

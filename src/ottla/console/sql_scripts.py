@@ -13,7 +13,7 @@ A query of topics in standard SQL is answered by ``standard_sql``, in the same m
 The console keeps nothing between runs. A question has the ``Progress`` with which the script continues.
 """
 
-from collections.abc import AsyncGenerator
+from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
 from typing import Any
 
@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from ottla.console.backends import Backends
 from ottla.console.settings import READ_ONLY
-from ottla.console.standard_sql.routing import Query, Route, query_in
+from ottla.console.standard_sql.routing import Query, Relation, Route, query_in
 from ottla.services.http import JSON, HttpError
 from ottla.sql.errors import SqlError
 from ottla.sql.scripts.destruction import Destruction
@@ -76,11 +76,12 @@ class ScriptRun:
         first = self._confirmed_index or 0
         for index, statement in enumerate(self._script.statements[first:], first):
             route = Route(is_standard=False)
+            has_output = False
             try:
                 step = self._session.prepare(statement.text)
                 query = query_in(statement.text, self._session.variables)
                 if query is not None and (route := await self._route(query)).is_standard:
-                    for message in await self._answer(query, [*step.warnings, *route.warnings]):
+                    for message in await self._answer(route, step.warnings):
                         yield message
                     continue
                 self._require_permitted(step)
@@ -92,39 +93,50 @@ class ScriptRun:
                         return
                 async with aclosing(self._run(step, statement)) as messages:
                     async for message in messages:
+                        has_output = True
                         yield message
             except SqlError as error:
                 raise HttpError(400, self._script.explain(str(error), statement)) from None
             except HttpError as error:
                 explained = self._script.explain(error.message, statement)
-                if error.status == 400 and route.advice:
-                    explained = f"{explained}\n{route.advice}"
-                raise HttpError(error.status, explained) from None
+                if error.status != 400 or route.is_standard or has_output:
+                    raise HttpError(error.status, explained) from None
+                for message in await self._answer_rejected(route, explained):
+                    yield message
 
     async def _route(self, query: Query) -> Route:
         if "sql" not in self._backends.services:
-            return Route(is_standard=True)
+            return Route(is_standard=True, text=query.text)
         topics = [topic.name for topic in await self._backends.admin.list_topics()]
         try:
             relations = await self._relations() if query.needs_relations(topics) else {}
         except HttpError as error:
             warning = f"all names are read as topics, because streams and tables cannot be listed: {error.message}"
-            return Route(is_standard=True, warnings=(warning,))
+            return Route(is_standard=True, text=query.text, warnings=(warning,))
         return query.route(topics, relations)
 
-    async def _relations(self) -> dict[str, str]:
-        """Return the kind of each stream and table that the user may see."""
+    async def _relations(self) -> dict[str, Relation]:
+        """Return the streams and tables that the user may see."""
         entities = await self._execute(self._session.lookup("SHOW STREAMS; SHOW TABLES;"))
         return {
-            relation["name"]: kind
+            relation["name"]: Relation(kind, relation["topic"])
             for entity in entities
             for kind in ("stream", "table")
             for relation in entity.get(f"{kind}s", ())
         }
 
-    async def _answer(self, query: Query, warnings: list[str]) -> list[Any]:
-        answer = await self._backends.answer_standard_sql(query.text)
-        messages: list[Any] = [{"warning": warning} for warning in warnings]
+    async def _answer_rejected(self, route: Route, rejection: str) -> list[Any]:
+        """Answer a statement that the SQL server has rejected, or raise the errors of both engines."""
+        if not route.text:
+            raise HttpError(400, f"{rejection}\n{route.advice}".rstrip()) from None
+        try:
+            return await self._answer(route, ())
+        except HttpError as error:
+            raise HttpError(400, f"{rejection}\nAs standard SQL: {error.message}") from None
+
+    async def _answer(self, route: Route, warnings: Sequence[str]) -> list[Any]:
+        answer = await self._backends.answer_standard_sql(route.text)
+        messages: list[Any] = [{"warning": warning} for warning in (*warnings, *route.warnings)]
         messages.append({"columns": answer.columns, "types": answer.types, "is_push": False})
         messages += answer.rows
         if answer.warnings:

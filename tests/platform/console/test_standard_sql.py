@@ -79,18 +79,46 @@ def test_a_script_mixes_both_engines(tab: ConsolePage, sales: str) -> None:
     assert not notices
 
 
-def test_a_stream_keeps_its_name_and_an_error_names_the_way_to_the_topic(
+def test_standard_sql_answers_what_the_server_rejects_from_the_rows_of_the_stream_or_table(
     tab: ConsolePage, platform: dict[str, str], producer: Producer, admin: Admin
 ) -> None:
-    name = admin.create_topic(names.unique("stock").replace("-", "_"), partitions=1).name
-    producer.send(name, b'{"n": 7}', key=b"tea")
+    stream, table = (names.unique(name).replace("-", "_") for name in ("moves", "stock"))
+    for name, kind, key in ((stream, "STREAM", "KEY"), (table, "TABLE", "PRIMARY KEY")):
+        admin.create_topic(name, partitions=1)
+        for item, value in ((b"tea", b'{"n": 1}'), (b"rice", b'{"n": 4}'), (b"tea", b'{"n": 2}'), (b"rice", None)):
+            producer.send(name, value, key=item)
+        producer.flush()
+        create = f"CREATE {kind} {name} (item STRING {key}, n INT) WITH (KAFKA_TOPIC='{name}', VALUE_FORMAT='JSON');"
+        ask(f"{platform['console']}/api/v1/sql/statements", {"sql": create})
+    cells, notices = answer(
+        tab,
+        f"""SELECT item FROM {stream} WHERE n = 4;
+        SELECT sum(n)::TEXT FROM {stream};
+        SELECT sum({table}.n)::TEXT FROM {table};
+        SELECT median(missing) FROM {stream};""",
+    )
+    assert cells == ["rice", "7", "2"]
+    assert f"reads the stream {stream.upper()} as its topic" in notices
+    assert f'reads the table {table.upper()} as latest."{table}"' in notices
+    assert "line 4:" in notices
+    assert 'Referenced column "missing" not found' in notices
+
+
+def test_bad_records_are_skipped_with_a_warning(tab: ConsolePage, producer: Producer, topic: str) -> None:
+    producer.send_many(topic, [*[b'{"n": 1}'] * 30, b"offline", b"offline"], partition=0)
     producer.flush()
-    create = f"CREATE STREAM {name} (n INT) WITH (KAFKA_TOPIC='{name}', FORMAT='JSON');"
-    ask(f"{platform['console']}/api/v1/sql/statements", {"sql": create})
-    cells, notices = answer(tab, f"SELECT * FROM {name}; SELECT n::TEXT FROM {name};")
-    assert cells == ["7"]
-    assert f'write public."{name}".' in notices
-    assert answer(tab, f'SELECT n::TEXT FROM public."{name}"') == (["7"], "")
+    cells, notices = answer(tab, f'SELECT sum(n) FROM "{topic}"')
+    assert cells == ["30"]
+    assert f"2 bad records of {topic} were skipped" in notices
+    assert "offset 30: not valid JSON" in notices
+
+
+def test_an_error_advises_what_the_console_has(browser: Any, alone: Service, producer: Producer, topic: str) -> None:
+    producer.send(topic, b"\0\0\0\0\1\2\x06tea, and a good deal more")
+    producer.flush()
+    with console_tab(browser, alone.url) as tab:
+        _, notices = answer(tab, f'FROM "{topic}"')
+    assert "registry with the console's setting schema.registry.url" in notices
 
 
 def test_a_result_says_when_it_was_cut(tab: ConsolePage) -> None:

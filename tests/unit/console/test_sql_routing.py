@@ -8,16 +8,22 @@ import pytest
 
 from ottla.console.settings import QUERY_TIMEOUT, console_settings
 from ottla.console.standard_sql import runner
-from ottla.console.standard_sql.routing import Route, query_in
+from ottla.console.standard_sql.routing import Relation, Route, query_in
 from ottla.services.http import HttpError
 from ottla.settings.errors import SettingError
 
-TOPICS = ["orders", "page-views", "shop.items", "totals", "day", "tables", "Mixed"]
-RELATIONS = {"ORDERS": "stream", "TOTALS": "table", "VIEWS": "stream", "lower": "stream"}
+TOPICS = ["orders", "page-views", "shop.items", "totals", "day", "tables", "Mixed", "archive"]
+RELATIONS = {
+    "ORDERS": Relation("stream", "orders"),
+    "TOTALS": Relation("table", "totals"),
+    "VIEWS": Relation("stream", "page-views"),
+    "lower": Relation("stream", "day"),
+    "ARCHIVE": Relation("table", "day"),
+}
 
 
 def route(statement: str) -> Route:
-    query = query_in(statement, {"t": "day"})
+    query = query_in(statement, {"t": "day", "n": "-2"})
     if query is None:
         return Route(is_standard=False)
     return query.route(TOPICS, RELATIONS if query.needs_relations(TOPICS) else {})
@@ -83,15 +89,43 @@ def test_the_sql_server_keeps_its_statements(statement: str) -> None:
     ],
 )
 def test_queries_of_topics_are_standard_sql(statement: str) -> None:
-    assert route(statement) == Route(is_standard=True)
+    assert route(statement) == Route(is_standard=True, text=statement.replace("${t}", "day"))
 
 
 @pytest.mark.parametrize(
-    "statement", ["SELECT * FROM day JOIN totals USING (id);", "SUMMARIZE totals;", "FROM totals;"]
+    "template",
+    [
+        "SELECT * FROM day JOIN {} t USING (id);",
+        "SUMMARIZE {};",
+        "FROM {};",
+        "WITH totals AS (FROM {0}) SELECT totals.n FROM totals, day;",
+    ],
 )
-def test_reading_the_topic_with_the_name_of_a_table_has_a_warning(statement: str) -> None:
-    warning = "standard SQL reads totals as a topic, not as the table TOTALS"
-    assert route(statement) == Route(is_standard=True, warnings=(warning,))
+@pytest.mark.parametrize("name", ["totals", "`TOTALS`"])
+def test_a_table_has_its_rows_in_standard_sql_and_not_its_changes(template: str, name: str) -> None:
+    warning = 'standard SQL reads the table TOTALS as latest."totals", the newest record of each key'
+    text = template.format('latest."totals"')
+    assert route(template.format(name)) == Route(is_standard=True, text=text, warnings=(warning,))
+
+
+def test_standard_sql_stands_by_for_streams_and_tables_with_the_names_of_their_topics() -> None:
+    found = route("SELECT ${t}, 1-${n} FROM Orders, totals, orders o;")
+    assert not found.is_standard
+    assert found.text == 'SELECT day, 1- -2 FROM public."orders", latest."totals", public."orders" o;'
+    assert len(found.warnings) == 2
+
+
+def test_a_topic_with_the_name_of_another_relation_is_never_read_in_its_place() -> None:
+    advice = 'In standard SQL, the table ARCHIVE is latest."day".'
+    assert route("SELECT * FROM archive;") == Route(is_standard=False, advice=advice)
+    assert 'the stream VIEWS is public."page-views".' in route("SELECT * FROM orders, views;").advice
+    assert route("FROM archive;").warnings == ("standard SQL reads archive as a topic, not as the table ARCHIVE",)
+
+
+def test_the_changes_of_a_table_have_a_warning_unless_their_schema_is_named() -> None:
+    warning = 'the topic totals has all changes of the table TOTALS, whose rows are latest."totals"'
+    assert route('SELECT sum(n) FROM "totals";').warnings == (warning,)
+    assert not route("SELECT sum(n) FROM public.totals;").warnings
 
 
 def test_variables_are_replaced_and_all_other_text_stays() -> None:

@@ -7,12 +7,12 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
-from typing import Final, NoReturn
+from typing import Final, Literal, NoReturn
 
 import duckdb
 import msgspec
 
-from ottla.analytics import AnalyticsError, Result, advice, connect
+from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice, connect
 from ottla.analytics.cells import UnprintableError, cells_of
 from ottla.analytics.watchdog import MemoryCeiling, Watchdog
 from ottla.client import AuthorizationError, KafkaError
@@ -48,16 +48,40 @@ def main() -> None:
 
     watchdog.start(check_memory)
     try:
-        connection = connect(
-            request.config["bootstrap.servers"],
-            config=request.config,
-            memory_limit=f"{request.memory_bytes_max}B",
-            sandboxed=True,
-        )
-        connection.sql("SET TimeZone = 'UTC'")
-        reply(_answer(connection.sql(request.sql)))
+        reply(_run(request))
     except (duckdb.Error, AnalyticsError, KafkaError, RegistryClientError, OSError) as error:
         reply(_failure(error))
+
+
+def _run(request: Request) -> Answer:
+    """Run the statement. A user cannot ask to skip bad records, so that is done after the first, with a warning."""
+    connection = _connect(request, "error")
+    try:
+        return _answer(connection.sql(request.sql))
+    except BadRecordError as error:
+        example = str(error)[:_MESSAGE_CHARACTERS_MAX]
+    connection.close()
+    connection = _connect(request, "skip")
+    result = connection.sql(request.sql)
+    answer = _answer(result)
+    for topic, count in result.skipped.items():
+        records = f"1 bad record of {topic} was" if count == 1 else f"{count:,} bad records of {topic} were"
+        answer.warnings.append(f"The result is incomplete: {records} skipped.")
+    if result.skipped:
+        answer.warnings.append(f"For example, {advice.for_console(example)}")
+    return answer
+
+
+def _connect(request: Request, bad_records: Literal["error", "skip"]) -> Connection:
+    connection = connect(
+        request.config["bootstrap.servers"],
+        config=request.config,
+        bad_records=bad_records,
+        memory_limit=f"{request.memory_bytes_max}B",
+        sandboxed=True,
+    )
+    connection.sql("SET TimeZone = 'UTC'")
+    return connection
 
 
 def _answer(result: Result) -> Answer:
@@ -94,8 +118,8 @@ def _failure(error: Exception) -> Failure:
         message = f"{message.splitlines()[0]} ({QUERY_MEMORY})"
     elif isinstance(error, UnprintableError):
         message = f"{message}: {error.FIX}"
-    elif (with_options := advice.for_command_line(message)) != message:
-        message = f"{with_options}\nThe console has no such option: run the statement with `ottla query`."
+    else:
+        message = advice.for_console(message)
     is_refused = isinstance(error, AuthorizationError) or (
         isinstance(error, RegistryClientError) and error.status == 403
     )

@@ -1,7 +1,10 @@
 """Decides whether a statement is standard SQL on topics, or one for the SQL server. It does no I/O.
 
 Neither engine's parser is used: each rejects statements of the other. The tokens show what a query reads, and a query
-that reads only streams and tables stays with the SQL server, even if topics have the same names.
+that reads only streams and tables goes to the SQL server first, even if topics have the same names. Such a name keeps
+its meaning in standard SQL::
+
+    FROM orders JOIN totals   ->   FROM public."orders" JOIN latest."totals"
 """
 
 from collections.abc import Collection, Mapping, Sequence
@@ -25,7 +28,9 @@ class Source(Struct, frozen=True):
     """A name in a FROM clause, without its quotes."""
 
     name: str
-    is_quoted: bool = False
+    is_quoted: bool
+    tokens: range
+    """The indexes of its tokens."""
 
     @property
     def has_schema(self) -> bool:
@@ -37,23 +42,43 @@ class Source(Struct, frozen=True):
         return self.name if self.is_quoted else self.name.upper()
 
 
+class Relation(Struct, frozen=True):
+    """A stream or table of the SQL server."""
+
+    kind: str
+    """`stream` or `table`."""
+    topic: str
+
+    @property
+    def rows(self) -> str:
+        """The name of its rows in standard SQL."""
+        return f'{"latest" if self.kind == "table" else "public"}."{self.topic}"'
+
+
 class Route(Struct, frozen=True, kw_only=True):
     """The engine of a query."""
 
     is_standard: bool
+    text: str = ""
+    """The query for standard SQL. If the SQL server is the engine, this runs only after the server has rejected it."""
     warnings: tuple[str, ...] = ()
+    """About ``text``."""
     advice: str = ""
-    """To be added to the error if the engine rejects the query."""
+    """To be added to the error if the SQL server rejects the query."""
 
 
 class Query(Struct, frozen=True, kw_only=True):
     """A statement that standard SQL may be able to answer."""
 
-    text: str
-    """With the values of its variables."""
+    parts: tuple[str, ...]
+    """In turn the text before a token, and the token, with the values of its variables."""
     sources: tuple[Source, ...]
     is_only_standard: bool
     """The SQL server has no statement of this form."""
+
+    @property
+    def text(self) -> str:
+        return "".join(self.parts)
 
     def needs_relations(self, topics: Collection[str]) -> bool:
         """Return True if the ``route`` depends on the streams and tables."""
@@ -61,26 +86,50 @@ class Query(Struct, frozen=True, kw_only=True):
             return not all(source.has_schema for source in self.sources)
         return bool(self._topics_among(topics))
 
-    def route(self, topics: Collection[str], relations: Mapping[str, str]) -> Route:
-        """Choose the engine. ``relations`` has `stream` or `table` for each name that the SQL server knows."""
-        if not self.is_only_standard:
-            named = self._topics_among(topics)
-            if not named:
-                return Route(is_standard=False)
-            if all(source.relation in relations for source in self.sources):
-                advice = f'For standard SQL on the topic of this name, write public."{named[0].name}".'
-                return Route(is_standard=False, advice=advice)
-        warnings = (
-            f"standard SQL reads {source.name} as a topic, not as the {relations[source.relation]} {source.relation}"
-            for source in dict.fromkeys(self.sources)
-            if source.relation in relations
-        )
-        return Route(is_standard=True, warnings=tuple(warnings))
+    def route(self, topics: Collection[str], relations: Mapping[str, Relation]) -> Route:
+        """Choose the engine. ``relations`` has the streams and tables by their names."""
+        known = {source: relations[source.relation] for source in self.sources if source.relation in relations}
+        namesakes = {source: relation for source, relation in known.items() if _is_namesake(source, relation)}
+        only_relations = len(known) == len(self.sources)
+        is_standard = self.is_only_standard or (not only_relations and bool(self._topics_among(topics)))
+        if not is_standard and len(namesakes) < len(self.sources):
+            advice = (
+                f"In standard SQL, the {relation.kind} {source.relation} is {relation.rows}."
+                for source, relation in known.items()
+            )
+            return Route(is_standard=False, advice=" ".join(dict.fromkeys(advice)))
+        parts = list(self.parts)
+        for source, relation in namesakes.items():
+            for index in source.tokens:
+                parts[2 * index + 1] = relation.rows if index == source.tokens.start else ""
+        warnings = filter(None, (_warning(source, relations) for source in self.sources))
+        return Route(is_standard=is_standard, text="".join(parts), warnings=tuple(dict.fromkeys(warnings)))
 
     def _topics_among(self, topics: Collection[str]) -> list[Source]:
         """Return the sources that are topics. Standard SQL ignores case."""
         names = {topic.lower() for topic in topics}
         return [source for source in self.sources if source.name.lower() in names]
+
+
+def _is_namesake(source: Source, relation: Relation) -> bool:
+    return source.name.lower() == relation.topic.lower()
+
+
+def _warning(source: Source, relations: Mapping[str, Relation]) -> str | None:
+    """Say how standard SQL reads a name that is also that of a stream or table."""
+    name = source.relation if source.relation in relations else source.name.upper()
+    relation = relations.get(name)
+    if relation is None:
+        return None
+    if name != source.relation:
+        if relation.kind == "table" and _is_namesake(source, relation):
+            return f"the topic {source.name} has all changes of the table {name}, whose rows are {relation.rows}"
+        return None
+    if not _is_namesake(source, relation):
+        return f"standard SQL reads {source.name} as a topic, not as the {relation.kind} {name}"
+    if relation.kind == "table":
+        return f"standard SQL reads the table {name} as {relation.rows}, the newest record of each key"
+    return f"standard SQL reads the stream {name} as its topic, with the columns and types of the records"
 
 
 def query_in(statement: str, variables: Mapping[str, str]) -> Query | None:
@@ -115,7 +164,7 @@ def query_in(statement: str, variables: Mapping[str, str]) -> Query | None:
             return None
     has_schema = any(source.has_schema for source in sources)
     return Query(
-        text=_with_values(statement, tokens),
+        parts=_parts(statement, tokens),
         sources=tuple(sources),
         is_only_standard=is_only_standard or has_schema or not sources,
     )
@@ -193,7 +242,8 @@ def _name_at(tokens: Sequence[Token], start: int) -> tuple[Source | None, int]:
     while end < len(tokens) and tokens[end].start == tokens[end - 1].end and _continues_name(tokens[end]):
         end += 1
     name = "".join(map(_unquoted, tokens[start:end]))
-    return Source(name, is_quoted=end == start + 1 and tokens[start].kind == "quoted"), end
+    is_quoted = end == start + 1 and tokens[start].kind == "quoted"
+    return Source(name, is_quoted, range(start, end)), end
 
 
 def _continues_name(token: Token) -> bool:
@@ -207,13 +257,13 @@ def _unquoted(token: Token) -> str:
     return token.text[1:-1].replace(2 * quote, quote)
 
 
-def _with_values(statement: str, tokens: Sequence[Token]) -> str:
+def _parts(statement: str, tokens: Sequence[Token]) -> tuple[str, ...]:
     parts = []
     position = 0
     for token in tokens:
         between = statement[position : token.start]
         # After a minus, a negative value would begin a comment.
         space = " " if token.kind == "number" and token.text.startswith("-") else ""
-        parts += [between, space, token.text]
+        parts += [between + space, token.text]
         position = token.end
-    return "".join(parts) + statement[position:]
+    return (*parts, statement[position:])
