@@ -119,6 +119,8 @@ class Connection:
         self._session = session
         self.warn: Callable[[str], None] = logging.getLogger("ottla.analytics").warning
         """Gets the warnings of a write. By default they are logged."""
+        self.reads_doubles = False
+        """Whether the tables of later statements have doubles for the fractions without a schema."""
         self._writing = Execution(session.cluster)
         """The execution of the current or last write, which can outlast the statement that it reads."""
         self._files = CsvViews(session.catalog, csv, session.thread.outside_limit)
@@ -202,7 +204,9 @@ class Connection:
         self.close()
 
     def _statement(self, text: str, parameters: Values = None) -> Statement:
-        return Statement(self._session.cluster, with_lookups(text), _copied(parameters))
+        statement = Statement(self._session.cluster, with_lookups(text), _copied(parameters))
+        statement.reads_doubles |= self.reads_doubles
+        return statement
 
     def _parse(self, text: str) -> list[Parsed]:
         script = self._statement(text)

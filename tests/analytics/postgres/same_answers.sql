@@ -6,6 +6,8 @@ SELECT extract(epoch from placed) as "time", big FROM sales WHERE placed >= '202
 SELECT floor((big) / 60) * 60 AS "time", count(*) FROM sales GROUP BY 1 ORDER BY 1
 SELECT date_bin('1 hour', placed, TIMESTAMP '2001-01-01') AS time, sum(big) FROM sales GROUP BY 1 ORDER BY 1
 SELECT t AS time, count(id) FROM generate_series('2024-03-29T00:00:00Z'::timestamptz, '2024-04-02T00:00:00Z', '1 day') t LEFT JOIN sales ON date_trunc('day', placed) = date_trunc('day', t) GROUP BY t ORDER BY t
+SELECT width_bucket(price, -50, 50, 7), width_bucket(ratio, 0, 1, 4), width_bucket(small, 10, -10, 3), width_bucket(0.3, 0, 1.0, 10), width_bucket(5, 5, 0, 2), width_bucket(5, 0, 5, 2), width_bucket(0, 5, 0, 2) FROM sales WHERE ratio IS NULL OR abs(ratio) < 1e9 ORDER BY id
+SELECT '2024-03-01 10:00:00.000 +01:00'::timestamptz, timestamptz '2024-03-01 10:00:00 -0530', '2024-03-01 10:00:00 +01'::timestamp, count(*) FROM sales WHERE placed < '2024-03-31 03:00:00 +02'
 -- Metabase
 SELECT CAST((DATE_TRUNC('week', CAST((placed + INTERVAL '1 day') AS timestamp)) + INTERVAL '-1 day') AS date) AS "placed", COUNT(*) AS "count" FROM "public"."sales" GROUP BY CAST((DATE_TRUNC('week', CAST((placed + INTERVAL '1 day') AS timestamp)) + INTERVAL '-1 day') AS date) ORDER BY CAST((DATE_TRUNC('week', CAST((placed + INTERVAL '1 day') AS timestamp)) + INTERVAL '-1 day') AS date) ASC
 SELECT (FLOOR((("public"."sales"."price" - 0.0) / 12.5)) * 12.5) + 0.0 AS "price", SUM("public"."sales"."big") AS "sum" FROM "public"."sales" GROUP BY (FLOOR((("public"."sales"."price" - 0.0) / 12.5)) * 12.5) + 0.0 ORDER BY (FLOOR((("public"."sales"."price" - 0.0) / 12.5)) * 12.5) + 0.0 ASC

@@ -102,3 +102,34 @@ def test_set_config_is_called_only_for_a_row(client):
     assert client.execute(change, ["called", "jit"]).fetchall() == [("called",)]
     assert client.execute(change, ["not called", "missing"]).fetchall() == []
     assert client.execute("SHOW application_name").fetchone() == ("called",)
+
+
+def test_a_session_can_have_floats_for_fractions_without_a_schema(served, ottla_bootstrap, make_ottla_topic):
+    for module in ("adbc_driver_postgresql", "connectorx", "polars"):
+        pytest.importorskip(module)
+    topic = make_ottla_topic(prefix="prices")
+    with Producer(ottla_bootstrap) as producer:
+        producer.send_many(topic, [b'{"a": 0.1}', b'{"a": 0.2}'])
+    program = """if True:
+        import sys, polars
+        for engine in ("connectorx", "adbc"):
+            print(polars.read_database_uri(*sys.argv[1:], engine=engine).rows())
+    """
+    url = f"{served.url}?options=-cfractions%3Ddouble"
+    command = [sys.executable, "-c", program, f"SELECT a, a / 1e11 AS b FROM {topic} WHERE a < 0.15", url]
+    done = subprocess.run(command, capture_output=True, check=False, timeout=120, text=True)
+    assert done.stdout.splitlines() == [str([(0.1, 0.1 / 1e11)])] * 2, done.stderr
+    with served.connect() as client:
+        listed = "SELECT data_type FROM information_schema.columns WHERE table_name = %s AND column_name = 'a'"
+        for setting, kind, total in (("double", "double precision", 0.1 + 0.2), ("DEFAULT", "numeric", Decimal("0.3"))):
+            client.execute(f"SET fractions TO {setting}")
+            assert set(client.execute(listed, [topic])) == {(kind,)}
+            assert client.execute(f"SELECT sum(a) FROM {topic}").fetchall() == [(total,)]
+
+
+def test_a_warning_of_the_catalog_advises_options_of_the_command(ottla_bootstrap, orders):
+    with serving(ottla_bootstrap, None) as served, served.connect() as client:
+        notices = []
+        client.add_notice_handler(lambda notice: notices.append(notice.message_primary))
+        client.execute("SELECT column_name FROM information_schema.columns WHERE table_name = %s", [orders])
+    assert "registry with --registry," in notices[0]

@@ -5,6 +5,7 @@ from decimal import Decimal
 from pathlib import Path
 from random import Random
 
+import duckdb
 import pytest
 
 from analytics.postgres import generated_statements
@@ -64,6 +65,26 @@ def test_listed_queries_have_the_same_answers(both, sales, line):
     assert isinstance(theirs, Answer), theirs
     assert isinstance(ours, Answer), ours
     assert not difference(statement, ours, theirs)
+
+
+def test_a_keyword_that_only_duckdb_reserves_is_a_name(both):
+    client, real = both
+    reserved = {word for (word,) in real.execute("SELECT word FROM pg_get_keywords() WHERE catcode IN ('R', 'T')")}
+    keywords = duckdb.sql(
+        "SELECT keyword_name FROM duckdb_keywords() WHERE keyword_category IN ('reserved', 'type_function')"
+    )
+    names = sorted({word for (word,) in keywords.fetchall()} - reserved)
+    assert "at" in names
+    for name in names:
+        statement = f"""
+            SELECT {name.upper()}, max({name}) OVER (PARTITION BY {name}), to_timestamp({name}) AT TIME ZONE 'UTC'
+            FROM (SELECT 1 AS "{name}") {name} WHERE {name} > 0 GROUP BY {name} ORDER BY {name}.{name}
+        """
+        ours, theirs = (ask(connection, statement) for connection in both)
+        assert isinstance(ours, Answer), ours
+        assert not difference(statement, ours, theirs)
+    with pytest.raises(psycopg.errors.SyntaxError, match='near "3"'):
+        client.execute("SELECT 1 AS a QUALIFY 2 3")
 
 
 @pytest.mark.parametrize("count", [50, pytest.param(2000, marks=SOAK)])

@@ -1,6 +1,7 @@
 """Prepares and runs the statements of one session, independently of the messages that carry them."""
 
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import assert_never
 
 import duckdb
@@ -11,13 +12,13 @@ from ottla.analytics.connection import Connection
 from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.catalog.database import Catalog
 from ottla.analytics.postgres.catalog.definitions import is_catalog_query
-from ottla.analytics.postgres.dialect.spelling import respell
+from ottla.analytics.postgres.dialect.spelling import respell, with_quoted_names
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.portals import Backend, Namespace, Portal, Prepared, Rows, Select
 from ottla.analytics.postgres.statements.commands import Command, Control, Declare, Fetch, Set, Show, parse_command
 from ottla.analytics.postgres.statements.copy import Copy
 from ottla.analytics.postgres.statements.parameters import parameter_types
-from ottla.analytics.postgres.statements.queries import parse_query
+from ottla.analytics.postgres.statements.queries import Query, parse_query
 from ottla.analytics.postgres.statements.tokens import Token, text_of, without_database
 from ottla.analytics.postgres.topics import Topics
 from ottla.analytics.postgres.transaction import Status, Transaction
@@ -52,7 +53,7 @@ class Executor:
             tokens = command.query
         elif command is not None:
             return Prepared(command=command, size=size)
-        query = parse_query(respell(without_database(tokens)), self._catalog.parser)
+        query = self._parse(respell(without_database(tokens)))
         backend: Backend = self._catalog if is_catalog_query(query.tree) else self._topics
         text = f"{query.prefix} {query.body}".lstrip()
         types = parameter_types(query, oids, self._catalog.parser, backend.describe)
@@ -158,6 +159,15 @@ class Executor:
     def close(self) -> None:
         self.namespace.close_portals()
         self._catalog.close()
+
+    def _parse(self, tokens: list[Token]) -> Query:
+        """Parse with DuckDB's keywords, and failing that with only those of PostgreSQL."""
+        try:
+            return parse_query(tokens, self._catalog.parser)
+        except duckdb.ParserException:
+            with suppress(duckdb.ParserException):
+                return parse_query(with_quoted_names(tokens), self._catalog.parser)
+            raise
 
     def _control(self, command: Control) -> None:
         """UNLISTEN and SET TRANSACTION need no action: they ask for the only state that there is."""

@@ -93,6 +93,7 @@ class Topics:
         if (zone := self._variables.get("TimeZone")) != self._zone:
             self._connection.sql(f"SET TimeZone = {literal(zone)}").close()
             self._zone = zone
+        self._connection.reads_doubles = self._variables.get("fractions") == "double"
         return self._connection
 
 

@@ -40,6 +40,8 @@ _TABLE: Final = (
     _Variable("default_transaction_read_only", "on", same=_ON, reported=True),
     # All positive values select the shortest exact form.
     _Variable("extra_float_digits", "1", others="2|3"),
+    # Not PostgreSQL's: the type of JSON's fractions without a schema.
+    _Variable("fractions", "numeric", others="(?-i:double)"),
     _Variable("in_hot_standby", "off", reported=True),
     _Variable("integer_datetimes", "on", reported=True),
     _Variable("IntervalStyle", "postgres", reported=True),

@@ -11,6 +11,7 @@ import duckdb
 from duckdb.sqltypes import DuckDBPyType
 
 from ottla import __version__
+from ottla.analytics.advice import for_command_line
 from ottla.analytics.catalog import table_names
 from ottla.analytics.database import literal, open_database
 from ottla.analytics.postgres.cancellation import Cancellation
@@ -164,7 +165,8 @@ class Catalog:
                 self._cancellation.check()
                 if len(relations) == 1 and topic_count > 1:
                     raise
-                warnings.append(f"the columns of {relation.schema}.{relation.name} are missing: {error}")
+                reason = for_command_line(str(error))
+                warnings.append(f"the columns of {relation.schema}.{relation.name} are missing: {reason}")
                 continue
             for number, field in enumerate(fields, 1):
                 rows.append((oid, number, field.name, field.type.oid, field.modifier))

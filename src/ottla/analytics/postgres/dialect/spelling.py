@@ -11,6 +11,10 @@ SPELLINGS: Final = {"->": "->|", "#>": "|>", "#>>": "|>>", "#": "|^|", "?": "|@"
 # In the tree, these names stand for the operators ~ and SIMILAR TO.
 CALL_PREFIX: Final = "called_"
 _OPERATOR_FUNCTIONS: Final = ("regexp_matches", "regexp_full_match")
+_ONLY_DUCKDB_RESERVES: Final = (
+    *("anti", "asof", "at", "by", "describe", "glob", "lambda", "pivot", "pivot_longer", "pivot_wider"),
+    *("positional", "qualify", "semi", "show", "summarize", "unpack", "unpivot"),
+)
 _BEFORE_OPERAND: Final = ("select", "by", "where", "and", "or", "limit", ",", "(", "=", "<", ">", "+", "-", "*", "/")
 
 
@@ -35,6 +39,19 @@ def respell(tokens: list[Token]) -> list[Token]:
     if not changes:
         return tokens
     return [Token(f" {changes[index]} ") if index in changes else token for index, token in enumerate(tokens)]
+
+
+def with_quoted_names(tokens: list[Token]) -> list[Token]:
+    """Quote DuckDB's keywords where PostgreSQL would take them for names, as in ``SELECT at FROM t ORDER BY by``."""
+    words = [*(token.word for token in tokens), "", ""]
+    quoted = list(tokens)
+    for index in range(1, len(tokens)):
+        match words[index - 1 : index + 3]:
+            case ["group" | "order" | "partition", "by", *_] | [_, "at", "time", "zone"]:
+                pass
+            case [_, word, *_] if word in _ONLY_DUCKDB_RESERVES:
+                quoted[index] = Token(f' "{word}" ')
+    return quoted
 
 
 def _with_whole_operators(tokens: list[Token]) -> Iterator[Token]:

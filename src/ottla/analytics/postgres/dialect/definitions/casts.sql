@@ -23,12 +23,12 @@ FUNCTION _for_bytea(x text) AS if(starts_with(x, '\x'), unhex(x[3:]), if(contain
 FUNCTION _for_bytea(x) AS x;
 FUNCTION _for_time(x timestamptz) AS x::TIMESTAMP;
 FUNCTION _for_time(x) AS x;
--- DuckDB takes the first number for the year, and PM or CET for the name of a zone.
+-- DuckDB takes the first number for the year, and PM, CET or an offset after a space for the name of a zone.
 FUNCTION _for_instant(x text) AS CASE
     WHEN regexp_matches(x, '^\s*\d\d?\D') THEN error('write the date "' || x || '" as YYYY-MM-DD')
     WHEN regexp_matches(x, ':[\d.]+ *[A-Za-z][\w:+-]*\s*$') AND NOT regexp_matches(x, '\d *(Z|UTC|GMT)\s*$')
         THEN error('write the time "' || x || '" with 24 hours, and with an offset or a zone such as Europe/Oslo')
-    ELSE x
+    ELSE regexp_replace(x, '(:[\d.]+) +([+-]\d)', '\1\2')
 END;
 FUNCTION _for_instant(x) AS x;
 -- PostgreSQL ignores an offset, and DuckDB converts to UTC.

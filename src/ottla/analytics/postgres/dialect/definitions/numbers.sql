@@ -66,6 +66,16 @@ FUNCTION sign(x number) AS sign(x)::DOUBLE;
 FUNCTION gcd(a int4, b int4) AS gcd(a, b)::INTEGER;
 FUNCTION lcm(a int4, b int4) AS lcm(a, b)::INTEGER;
 FUNCTION div(a, b) AS round(pg._quotient(a - a % b, b));
+FUNCTION width_bucket(x exact, low exact, high exact, buckets) AS
+    pg._bucket(floor(pg._quotient((x - low) * buckets::HUGEINT, high - low)), buckets);
+FUNCTION width_bucket(x, low, high, buckets) AS
+    pg._bucket(floor(buckets * (x::DOUBLE - low::DOUBLE) // (high::DOUBLE - low::DOUBLE)), buckets);
+FUNCTION _bucket(below, buckets) AS invoke(lambda _below: CASE
+    WHEN buckets <= 0 OR isnan(_below::DOUBLE) THEN error('width_bucket needs numbers, and a count greater than zero')
+    WHEN _below < 0 THEN 0
+    WHEN _below >= buckets THEN buckets + 1
+    ELSE _below + 1
+END::INTEGER, below);
 FUNCTION to_hex(x int4) AS lower(to_hex(x::BIGINT & 4294967295));
 FUNCTION to_hex(x integer) AS lower(to_hex(x));
 
