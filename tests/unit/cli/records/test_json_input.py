@@ -183,3 +183,8 @@ def test_a_field_becomes_the_key() -> None:
         key_of(value, "id")
     with pytest.raises(ValueError, match="needs a JSON object"):
         key_of(b"[1]", "id")
+
+
+def test_a_key_is_found_beside_nan() -> None:
+    value = b'{"mass": NaN, "id": "a", "inner": {"x": -Infinity, "n": 1.10}}'
+    assert [key_of(value, "id"), key_of(value, "inner.n")] == [b"a", b"1.10"]

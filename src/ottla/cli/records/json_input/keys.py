@@ -7,6 +7,9 @@ import msgspec
 
 from ottla.cli.records.ndjson import FIELDS_SHOWN
 from ottla.cli.records.parsers import Parse, Parsed
+from ottla.formats.detection.detector import JSON_ERRORS, parse_json
+from ottla.formats.types.json_values import schemaless_json
+from ottla.formats.values.json_numbers import encode_decimals
 
 _OBJECT: Final = msgspec.json.Decoder(dict[str, msgspec.Raw])
 
@@ -37,9 +40,21 @@ def _key(value: bytes, name: str, *, as_json: bool) -> bytes | None:
         raise ValueError(f"--key-field {name} needs a JSON object in UTF-8: {error}") from None
 
 
+def _fields(value: bytes) -> dict[str, msgspec.Raw]:
+    """Return the fields of an object, which may have a ``NaN`` as Python and Parquet's rows write it."""
+    try:
+        return _OBJECT.decode(value)
+    except msgspec.DecodeError as error:
+        try:
+            document = parse_json(value)
+        except JSON_ERRORS:
+            raise error from None
+    return _OBJECT.decode(encode_decimals(schemaless_json(document)))
+
+
 def _field(value: bytes, path: str) -> bytes:
     """Return the field with this name, or else the nested one, as for ``customer.id``."""
-    fields = _OBJECT.decode(value)
+    fields = _fields(value)
     if path in fields:
         return bytes(fields[path])
     outer, _, inner = path.partition(".")
