@@ -96,6 +96,12 @@ def test_the_columns_of_a_topic_hold_its_unusual_records(server: Server, name: s
     assert True in server.rows(f"SELECT * FROM TOPIC '{name}' WHERE n = 602;")[0]
 
 
+def test_objects_that_are_read_as_one_map_may_have_nan(server: Server, name: str) -> None:
+    server.create_topic(name, partitions=1)
+    send(server, name, ['{"": 0, "mass": NaN}', '{"": 1, "mass": 1.5}'])
+    assert server.rows(f"SELECT CAST(ROWVAL['mass'] AS STRING) FROM TOPIC '{name}';") == [["NaN"], ["1.5"]]
+
+
 def test_the_client_is_told_of_the_records_that_do_not_fit_the_columns(server: Server, name: str) -> None:
     server.create_topic(name, partitions=1)
     unusual = {600: "2.0", 601: "n/a", 602: "[", 603: "2.75"}

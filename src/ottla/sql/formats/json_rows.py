@@ -51,7 +51,8 @@ def json_reader(layout: Layout, needed: Sequence[Column]) -> Read:
     if not layout.is_unwrapped:
         return ObjectReader(needed, layout.on_fraction, is_sampled=layout.format.is_sampled).read
     coercers = [column_coercer(column, layout.on_fraction) for column in needed]
-    return lambda data: [coerce(decode_value(data)) for coerce in coercers]
+    decode = _decode_untidy_value if layout.format.is_sampled else decode_value
+    return lambda data: [coerce(decode(data)) for coerce in coercers]
 
 
 def json_writer(layout: Layout) -> Write:
@@ -187,6 +188,14 @@ def _decode_untidy_fields(data: bytes) -> dict[str, Raw] | None:
         return _decode_fields(data)
     except DecodeError:
         return _decode_fields(encode_decimals(schemaless_json(parse_json(data)))) if bytes(data).strip() else None
+
+
+def _decode_untidy_value(data: bytes) -> Any:
+    """Like ``_decode_untidy_fields``, for a value that is one column."""
+    try:
+        return decode_value(data)
+    except DecodeError:
+        return schemaless_json(parse_json(data)) if bytes(data).strip() else None
 
 
 def _fits_struct(layout: Layout) -> bool:
