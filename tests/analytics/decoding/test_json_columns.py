@@ -127,6 +127,22 @@ def test_fields_of_mixed_types_are_json_and_objects_with_many_names_are_maps():
     assert (table.types["a"], table.texts("a['user7']")) == ("MAP(VARCHAR, BIGINT)", ["7", None, None])
 
 
+@pytest.mark.parametrize("sampled", [1, None])
+@pytest.mark.parametrize(
+    ("first", "second", "items"),
+    [
+        (0.25, 1, "DECIMAL(21,2)"),
+        ("2025-01-01", "soon", "VARCHAR"),
+        ({"x": 1}, {"y": [True]}, "STRUCT(x BIGINT, y BOOLEAN[])"),
+        (1, "a", "JSON"),
+    ],
+)
+def test_the_items_of_a_map_have_one_type_for_all_names(first, second, items, sampled):
+    maps = [{f"{prefix}{number}": item for number in range(600)} for prefix, item in (("a", first), ("b", second))]
+    table = Table(objects(*map(json.dumps, maps)), sampled=sampled)
+    assert table.types["a"] == f"MAP(VARCHAR, {items})"
+
+
 def test_every_field_gets_a_column_of_its_own():
     names = ["id", "ID", "id_1", "_key", "_OFFSET", "", 'a"b', "id\0"]
     table = Table([json.dumps({name: index for index, name in enumerate(names)})])

@@ -67,6 +67,16 @@ _TEMPORAL: Final = (
     DataType("timestamp", name=INFERRED, unit="ns"),
     DataType("timestamp", name=INFERRED, unit="ns", local=True),
 )
+_EXAMPLES: Final[Mapping[DataType, list[Any]]] = {
+    UNKNOWN: [],
+    STRING: [""],
+    _NARROWEST["boolean"]: [True],
+    _NARROWEST["number"]: [0],
+    DataType("float64", name=INFERRED): [Decimal("0.30000000000000004")],
+    _TEMPORAL[0]: ["2000-01-01"],
+    _TEMPORAL[1]: ["2000-01-01T00:00:00Z"],
+    _TEMPORAL[2]: ["2000-01-01T00:00:00"],
+}
 
 
 class _Digits(NamedTuple):
@@ -241,5 +251,18 @@ def _widen_struct(column: DataType, rows: Sequence[dict[str, Any]], place: _Plac
     )
     if len(fields) <= max(FIELDS_MAX, len(types)):
         return replace(column, fields=fields)
-    items = {field.type for field in fields} - {UNKNOWN}
-    return map_of(STRING, items.pop() if len(items) == 1 else MIXED)
+    items = [item for earlier in dict.fromkeys(types.values()) for item in _examples(earlier)]
+    items += [item for values in contents.values() for item in values]
+    return map_of(STRING, _widen(UNKNOWN, items, place.of_items()))
+
+
+def _examples(column: DataType) -> list[Any]:
+    """Return values from which this type is inferred, or a wider one. They stand for the values that it has held."""
+    if column.kind == "struct":
+        return [{}, *({field.name: value} for field in column.fields for value in _examples(field.type))]
+    if column.kind == "array":
+        return [_examples(column.item)]
+    if column.kind == "decimal":
+        whole = "9" * whole_digits(column) if whole_digits(column) > BIGINT_DIGITS else "0"
+        return [Decimal(f"{whole}.{'1' * (column.scale or 0)}")]
+    return _EXAMPLES.get(column, [0, ""])
