@@ -253,17 +253,28 @@ class Connection:
 
     def _execute(self, statement: Statement) -> list[Column]:
         """Run a statement that may have effects, and store its rows."""
-        output = self._session.submit(statement, "stored")
+        session = self._session
+        with_doubles = session.precision.columns_of_new_table(statement)
+        earlier_tables = () if with_doubles is None else session.user_tables.ids()
+        output = session.submit(statement, "stored")
         statement.stored_rows = output.store()
+        if with_doubles is not None:
+            is_unknown = statement.has_fractions and not with_doubles
+            session.user_tables.remember(earlier_tables, None if is_unknown else with_doubles, statement.field_names())
         statement.execution.is_repeatable = False
         statement.verify()
         return output.columns
 
     def _declare_topics(self, statement: Statement) -> None:
         topics = statement.execution.request(self._session.cluster.topics())
-        self._session.catalog.update(topics)
-        if not self.sandboxed:
-            self._files.declare(statement.text, topics)
+        catalog = self._session.catalog
+        catalog.update(topics)
+        has_files = not self.sandboxed and self._files.declare(statement.text, topics)
+        statement.use(self._session.user_tables.named(catalog.words()))
+        if statement.user_tables:
+            catalog.adapt_views()  # The spelling of their fields.
+        has_topics = not catalog.words().isdisjoint(map(str.lower, table_names(topics).values()))
+        statement.may_have_fractions = has_topics or has_files or bool(statement.user_tables)
 
 
 def _copied(parameters: Values) -> Parameters:

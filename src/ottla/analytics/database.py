@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final
 
 import duckdb
@@ -69,6 +70,14 @@ def open_database(
     if sandboxed:
         database.execute(_SANDBOX)
     return database
+
+
+def execute_uninterrupted(database: duckdb.DuckDBPyConnection, text: str) -> None:
+    """Run a short statement that cleans up, and that may be repeated, although the connection is being interrupted."""
+    while True:
+        with suppress(duckdb.InterruptException):
+            database.execute(text)
+            return
 
 
 def parse(database: duckdb.DuckDBPyConnection, text: str) -> list[Parsed]:

@@ -191,15 +191,7 @@ class Result:
         return pa.Table.from_arrays(list(map(fractions.to_doubles, table.columns, targets)), table.column_names)
 
     def _bind_doubles(self) -> list[Column] | None:
-        statement = self._statement
-        before = statement.reads_doubles
-        statement.reads_doubles = True
-        try:
-            return self._session.bind(statement).columns
-        except duckdb.BinderException:
-            return None
-        finally:
-            statement.reads_doubles = before
+        return self._session.precision.columns_with_doubles(self._statement, self._statement.sql)
 
     def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool) -> "_Stream[T]":
         """Begin a stream. If unread records may still widen its columns, first run the statement to its end."""

@@ -23,12 +23,14 @@ from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.engines import engine_for
 from ottla.analytics.engines.interface import Form, Output, Signature
 from ottla.analytics.errors import AnalyticsError, BadRecordError, CompactedError
+from ottla.analytics.precision import Precision
 from ottla.analytics.rewriting.fractions import without_conversions
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
 from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
 from ottla.analytics.statement_thread import StatementThread
+from ottla.analytics.user_tables import UserTables
 
 T = TypeVar("T")
 
@@ -54,6 +56,8 @@ class Session:
             self._resources = resources.pop_all()
         self.engine = engine_for(self.database)
         self.catalog = Catalog(self.engine, tables, Statement(self.cluster, ""))
+        self.user_tables = UserTables(self.database)
+        self.precision = Precision(self.engine, self.user_tables)
         self.outputs = ExitStack()
         """DuckDB's open results of the current run."""
         self.run_number = 0
@@ -114,13 +118,13 @@ class Session:
 
     def bind(self, statement: Statement) -> Signature:
         """Bind a statement, from an action of ``run``."""
-        signature = self.engine.bind(statement.sql, statement.parameters)
+        signature = self.precision.bind(statement)
         return replace(signature, columns=statement.as_written(signature.columns))
 
     def submit(self, statement: Statement, form: Form) -> Output:
         """Start a statement in DuckDB, from an action of ``run``. Its output is open until the run ends."""
         if statement.stored_rows is None:
-            output = self.engine.submit(statement.sql, statement.parameters, form)
+            output = self.precision.submit(statement, form, self.outputs)
         else:
             output = self.engine.submit(f"FROM {statement.stored_rows.name}", None, form)
         self.outputs.callback(output.close)

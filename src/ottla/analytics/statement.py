@@ -17,6 +17,7 @@ from ottla.analytics.rewriting.tokens import tokens_of
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.table import Table
+from ottla.analytics.user_tables import UserTable
 
 _SPELLINGS_MAX: Final = 256
 _PATTERN_WORDS: Final = ("like", "ilike", "glob", "similar", "not", "replace")
@@ -41,6 +42,11 @@ class Statement:
         """Whether its tables have doubles for the fractions without a schema. SUMMARIZE has no place for a cast."""
         self.has_fractions = False
         """Whether any of its tables has such fractions."""
+        self.may_have_fractions = False
+        """Whether it seems to name a topic, a CSV file or a table that was created from them."""
+        self.checked_widenings: int | None = None
+        """The widenings of its tables when it was last checked for casts that round."""
+        self.user_tables: Sequence[UserTable] = ()
         self._is_interrupted = False
         self._hidden_names: set[tuple[str, str]] = set()
         self._spelling = Spelling(text, {})
@@ -62,7 +68,13 @@ class Statement:
         return frozenset([*names, "columns"] if has_pattern else names)
 
     def field_names(self) -> FieldNames:
-        return FieldNames.of_all(table.decoder.field_names for table in self.tables.values())
+        return FieldNames.of_all(self._names_by_table())
+
+    def use(self, tables: Sequence[UserTable]) -> None:
+        """Record the tables of the user that it may read."""
+        self.user_tables = tables
+        self.has_fractions = self.has_fractions or any(table.fractions for table in tables)
+        self.adapt_spelling()
 
     def as_written(self, columns: Sequence[Column]) -> list[Column]:
         """Return the columns of ``sql`` with the names that they have for ``text``."""
@@ -74,7 +86,7 @@ class Statement:
 
     def adapt_spelling(self, *, again: bool = False) -> bool:
         """Spell the names of fields as the tables have them. Return True if that changes ``sql``."""
-        hidden = {pair for table in self.tables.values() for pair in table.decoder.field_names.hidden()}
+        hidden = {pair for names in self._names_by_table() for pair in names.hidden()}
         if hidden == self._hidden_names and not again:
             return False
         previous = self._spelling
@@ -137,3 +149,7 @@ class Statement:
         """Raise ``TopicChangedError`` if the scans of the finished run saw different records."""
         for table in self.tables.values():
             table.verify_scans_agree(self.execution)
+
+    def _names_by_table(self) -> list[FieldNames]:
+        of_topics = [table.decoder.field_names for table in self.tables.values()]
+        return of_topics + [table.field_names for table in self.user_tables]

@@ -88,5 +88,8 @@ class Engine(Protocol):
     def bind(self, text: str, parameters: Parameters) -> Signature:
         """Bind one statement."""
 
+    def plan(self, text: str) -> str | None:
+        """Return ``serialized_plan`` of a statement without parameters, or None if DuckDB has none for it."""
+
     def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
         """Start one statement."""

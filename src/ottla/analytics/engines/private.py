@@ -3,6 +3,7 @@
 from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 import duckdb
 import pyarrow as pa
@@ -11,6 +12,7 @@ from duckdb._sources import ArrowScanSource, nodes
 
 from ottla.analytics.database import Column, Parameters
 from ottla.analytics.engines.interface import BATCH_ROWS, DEFERRED, Form, Handle, Output, Signature, Source
+from ottla.analytics.engines.plans import SourceView, plan_without_sources
 from ottla.analytics.scans.metadata import POSITIONS, TIMESTAMP
 from ottla.analytics.scans.predicates import And, Between, Condition, OneOf, Or
 
@@ -24,15 +26,23 @@ class PrivateEngine:
 
     def __init__(self, database: duckdb.DuckDBPyConnection) -> None:
         self._database = database
+        self._sources: WeakValueDictionary[str, _ArrowSource] = WeakValueDictionary()
+        self._views: dict[str, str] = {}
+        """The definition of the view of each source."""
 
     def register(self, label: str, source: Source) -> Handle:
-        return _seam.register_source(self._database, _ArrowSource(source), label)
+        adapter = _ArrowSource(source)
+        handle: Handle = _seam.register_source(self._database, adapter, label)
+        self._sources[handle.name] = adapter
+        return handle
 
     def create_view(self, name: str, query: str, source: Handle) -> None:
         self._database.execute(f"CREATE OR REPLACE VIEW {name} WITH (DEFER_BINDING) AS {query}")
+        self._views[source.name] = f"CREATE OR REPLACE VIEW {name} AS {query}"
 
     def drop_view(self, name: str, source: Handle) -> None:
         self._database.execute(f"DROP VIEW IF EXISTS {name}")
+        self._views.pop(source.name, None)
 
     def bind(self, text: str, parameters: Parameters) -> Signature:
         bound = _seam.bind(self._database, text, values=parameters)
@@ -40,6 +50,23 @@ class PrivateEngine:
         if bound.return_type == "query_result":
             columns = [Column(name=name, type=kind) for name, kind in zip(bound.names, bound.types, strict=True)]
         return Signature(columns=columns, writes=bound.writes, why_unknown=DEFERRED if bound.deferred else "")
+
+    def plan(self, text: str) -> str | None:
+        sources = dict(self._sources)
+        for source in sources.values():
+            source.bound_schema = None
+        try:
+            _seam.bind(self._database, text, values=None)
+        except duckdb.Error:
+            if any(source.obj.execution.failure for source in sources.values()):
+                raise
+            return None
+        views = [
+            SourceView(self._views[handle], handle, source.bound_schema)
+            for handle, source in sources.items()
+            if source.bound_schema is not None
+        ]
+        return plan_without_sources(self._database, text, views)
 
     def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
         result = _seam.submit(self._database, text, parameters, "stream" if form == "stream" else "rows", BATCH_ROWS)
@@ -74,9 +101,11 @@ class _Output:
 
 class _ArrowSource(ArrowScanSource):
     obj: Source
+    bound_schema: pa.Schema | None = None
 
     def __arrow_c_schema__(self) -> object:
-        return self.obj.schema().__arrow_c_schema__()
+        self.bound_schema = self.obj.schema()
+        return self.bound_schema.__arrow_c_schema__()
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
         """Return all rows. DuckDB recognizes Arrow objects by this method, and then calls ``stream``."""

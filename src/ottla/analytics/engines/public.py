@@ -7,6 +7,7 @@ engine registers the source, creates the temporary view, and repeats the stateme
     public.orders -> __ottla_1_view (the view's query) -> __ottla_1 -> __ottla_1_dataset
 """
 
+import json
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
@@ -21,6 +22,7 @@ from duckdb import ExpectedResultType, StatementType
 from ottla.analytics.database import RELEASE, Column, Parameters, batches_of, words_of
 from ottla.analytics.engines.datasets import SourceDataset
 from ottla.analytics.engines.interface import BATCH_ROWS, DEFERRED, Form, Handle, Output, Signature, Source
+from ottla.analytics.engines.plans import PLAN_ERROR, SourceView, plan_without_sources, serialized_plan
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.exactness import check_arrow
 from ottla.analytics.frames import unique_names
@@ -93,6 +95,21 @@ class PublicEngine:
         columns = self._with_sources(text, lambda: self._columns(text, parameters, writes=writes))
         return Signature(columns=columns, writes=writes)
 
+    def plan(self, text: str) -> str | None:
+        def serialize() -> str | None:
+            plan = serialized_plan(self._database, text)
+            if not plan.startswith(PLAN_ERROR):
+                return plan
+            if _MISSING.search(message := json.loads(plan)["error_message"]):
+                raise duckdb.CatalogException(message)
+            views = [
+                SourceView(f"CREATE OR REPLACE TEMPORARY VIEW {name} AS FROM {name}_dataset", f"{name}_dataset", schema)
+                for name, schema in self._schemas()
+            ]
+            return plan_without_sources(self._database, text, views)
+
+        return self._with_sources(text, serialize)
+
     def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
         if form == "stored":
             self._database.execute("SET arrow_lossless_conversion = true")
@@ -111,6 +128,12 @@ class PublicEngine:
         if _is_status(columns, parsed):
             columns = []
         return _Output(self, self._database, result, columns)
+
+    def _schemas(self) -> Iterator[tuple[str, pa.Schema]]:
+        """Yield the name and the columns of each source that is attached."""
+        for name in self._attached:
+            if not isinstance(rows := self._registrations[name].rows, pa.Table):
+                yield name, rows.schema()
 
     def _columns(self, text: str, parameters: Parameters, *, writes: bool) -> list[Column]:
         can_be_described = words_of(text)[0] not in ("desc", "describe", "show", "summarize")

@@ -35,12 +35,15 @@ class CsvViews:
         self._settings = settings
         self._handles: dict[str, Handle] = {}
 
-    def declare(self, statement: str, topics: Collection[str]) -> None:
-        """Declare the files that a statement may need. A topic hides a file of the same name."""
+    def declare(self, statement: str, topics: Collection[str]) -> bool:
+        """Declare the files that a statement may need, and return True if any. A topic hides a file of its name."""
+        has_files = False
         for quote, spelling in _QUOTED_FILE.findall(statement):
             path = spelling.replace(2 * quote, quote)
             if path not in self._handles and path not in topics and isfile(expanduser(path)):
                 self._create(path)
+            has_files = has_files or path in self._handles
+        return has_files
 
     def close(self) -> None:
         self._handles.clear()
