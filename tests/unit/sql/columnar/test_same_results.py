@@ -12,6 +12,7 @@ from random import Random
 from typing import Any, cast
 
 import pytest
+from msgspec.structs import replace
 
 from harness import seeds
 from harness.memory_registry import MemoryRegistry
@@ -31,6 +32,7 @@ from ottla.streams.local import LocalRun
 from ottla.streams.task import Task
 from ottla.streams.timestamps import FutureTimestamps
 from ottla.streams.topology import Topology
+from ottla.wire.conditions import ERASED_HEADER
 
 QUERIES = 12
 RECORDS = 300
@@ -48,7 +50,9 @@ async def schemas_of(case: Case, query: Query, backlogs: list[list[Input]]) -> S
     return schemas
 
 
-def outcome(query: Query, schemas: Schemas, backlogs: list[list[Input]], random: Random) -> dict[str, Any]:
+def outcome(
+    query: Query, schemas: Schemas, backlogs: list[list[Input]], random: Random, *, splits_work: bool = False
+) -> dict[str, Any]:
     """Return all that the tasks write and report, in its order, under a random schedule of steps and commits."""
     seen: dict[str, list[Any]] = defaultdict(list)
 
@@ -73,6 +77,7 @@ def outcome(query: Query, schemas: Schemas, backlogs: list[list[Input]], random:
         on_dropped=seen["dropped"].append,
         future=FutureTimestamps(0, lambda: NOW_MS, Ordering(topology.split()).windowed_topics),
         clock=lambda: NOW_MS,
+        splits_work=splits_work,
     )
     for task in run.tasks:
         for batch in backlogs[task.partition] if "s" in task.topology.topics else ():
@@ -89,13 +94,27 @@ def outcome(query: Query, schemas: Schemas, backlogs: list[list[Input]], random:
     return seen
 
 
+def with_erasure(batch: Input, index: int) -> Input:
+    values, headers = list(batch.values), list(batch.headers or [()] * len(batch.values))
+    values[index], headers[index] = None, ((ERASED_HEADER, b""),)
+    return replace(batch, values=values, headers=headers)
+
+
 def compare(seed: int, value_format: str, *, aggregates: bool) -> Counter[str]:
-    """Run one case on both paths. Return how many batches the columnar one has computed."""
+    """Run one case on both paths. Return how many batches the columnar one has computed.
+
+    An odd seed adds what a worker meets: erasures, steps that end at a burst of results, and parts of a batch that are
+    too small for columns.
+    """
     random = Random(seed)
     case = Case(random, value_format, aggregates=aggregates)
     (query,) = CommandLog(case.statements).catalog.queries.values()
     partitions = random.choice((1, 2))
     backlogs = [case.backlog(RECORDS // partitions) for _ in range(partitions)]
+    is_in_worker = seed % 2 == 1
+    for own in backlogs if is_in_worker else ():
+        number = random.randrange(len(own))
+        own[number] = with_erasure(own[number], random.randrange(len(own[number].offsets)))
     schemas = asyncio.run(schemas_of(case, query, backlogs))
     limits = {"UNCOALESCED_RECORDS": (0, 20), "PARTIAL_KEYS_MAX": (12, 50, 1000), "RUNS_MAX": (2, 64)}
     limits["PARTIAL_ROWS_MAX"] = (70, 1000)
@@ -111,7 +130,9 @@ def compare(seed: int, value_format: str, *, aggregates: bool) -> Counter[str]:
             monkeypatch.setattr(queues, "COLUMNS_FACTOR", 1)  # States are counted, and forwarded, after whole batches.
             for name, value in chosen.items():
                 monkeypatch.setattr(partials, name, value)
-            outcomes.append(outcome(query, schemas, packed if in_columns else backlogs, Random(seed)))
+            monkeypatch.setattr("ottla.sql.columnar.backlog.PART_RECORDS_MIN", 4 if is_in_worker else 1)
+            inputs = packed if in_columns else backlogs
+            outcomes.append(outcome(query, schemas, inputs, Random(seed), splits_work=is_in_worker))
     general, columnar = outcomes
     for name in sorted({*general, *columnar}):
         assert columnar[name] == general[name], f"{name} of seed {seed}: {case.statements}"
