@@ -124,6 +124,8 @@ def choose_path(monkeypatch: pytest.MonkeyPatch, *, in_columns: bool) -> Counter
         monkeypatch.setattr(backlog, name, value)
     monkeypatch.setattr(backlog, "IMPORT_RECORDS_MIN", 0)
     monkeypatch.setattr(partials, "RUN_ROWS_MIN", 2)
+    # The general path would hide a fault.
+    monkeypatch.setattr(backlog.Backlog, "_give_up", lambda _, error: pytest.fail(f"columns have failed: {error!r}"))
 
     def counted(method: Callable[..., Any]) -> Callable[..., Any]:
         def call(*arguments: Any) -> Any:

@@ -4,7 +4,6 @@ import sys
 from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
-from importlib import import_module
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, TypeVar
 
@@ -20,6 +19,7 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
+R = TypeVar("R")
 T = TypeVar("T")
 
 BACKLOG_RECORDS_MIN: Final = 10_000
@@ -32,6 +32,7 @@ PART_RECORDS_MIN: Final = 32
 SKIPPED_BATCHES_MAX: Final = 16
 """After the n-th unusual batch in a row, n - 1 batches are not even tried, and at most so many."""
 PYARROW_MIN: Final = 20
+_INSTALL: Final = "pip install 'ottla[analytics]'"
 
 
 class Backlog:
@@ -41,29 +42,30 @@ class Backlog:
         self.plan = plan
         self._schemas = schemas
         self._path: ColumnarPath | None = None
+        self._has_failed = False
         self._records_before_import = 0
         self._unusual_batches = 0
         self._skips_left = 0
 
     def read(self, records: Input, backlog_records: int) -> Columns | None:
         """Implement ``ReadColumns``."""
-        if len(records.offsets) < BATCH_RECORDS_MIN or backlog_records < BACKLOG_RECORDS_MIN:
+        if len(records.offsets) < BATCH_RECORDS_MIN or backlog_records < BACKLOG_RECORDS_MIN or self._has_failed:
             return None
         if self._path is None:
             self._records_before_import += len(records.offsets)
-            if self._records_before_import < IMPORT_RECORDS_MIN or missing_requirement() or not _can_import():
+            if self._records_before_import < IMPORT_RECORDS_MIN or missing_requirement():
                 return None
-            from ottla.sql.columnar.path import ColumnarPath  # noqa: PLC0415
+            try:
+                from ottla.sql.columnar.path import ColumnarPath  # noqa: PLC0415
 
-            self._path = ColumnarPath(self.plan, self._schemas or Schemas(None))
+                self._path = ColumnarPath(self.plan, self._schemas or Schemas(None))
+            except Exception as error:  # Beside the wrong numpy, pyarrow raises ValueError or AttributeError.
+                self._give_up(error)
+                return None
         if self._skips_left:
             self._skips_left -= 1
             return None
-        try:
-            return self._path.decode(records)
-        except ValueError:
-            self._count_unusual_batch()
-            return None
+        return self._attempt(self._path.decode, records)
 
     def state_rows(self, batch: Batch) -> "StateRows | None":
         """Return the rows of an aggregation as the states of groups with one row each."""
@@ -76,17 +78,26 @@ class Backlog:
     def _compute(self, function: Callable[[Batch], T], batch: Batch) -> T | None:
         if not batch.is_deferred or len(batch) < PART_RECORDS_MIN:
             return None
-        try:
-            result = function(batch)
-        except ValueError:
-            self._count_unusual_batch()
-            return None
-        self._unusual_batches = 0
+        if (result := self._attempt(function, batch)) is not None:
+            self._unusual_batches = 0
         return result
 
-    def _count_unusual_batch(self) -> None:
-        self._skips_left = min(self._unusual_batches, SKIPPED_BATCHES_MAX)
-        self._unusual_batches += 1
+    def _attempt(self, function: Callable[[R], T], records: R) -> T | None:
+        """Call a method of the path. It has no effects, so after any failure the general path can take the records."""
+        try:
+            return function(records)
+        except ValueError:
+            self._skips_left = min(self._unusual_batches, SKIPPED_BATCHES_MAX)
+            self._unusual_batches += 1
+        except Exception as error:
+            self._give_up(error)
+        return None
+
+    def _give_up(self, error: Exception) -> None:
+        """A broken or incompatible pyarrow must not stop a query that runs without it."""
+        self._path, self._has_failed = None, True
+        topic = self.plan.scan.relation.topic
+        log.warning("the columnar path has failed, so backlogs are taken row by row", topic=topic, error=repr(error))
 
 
 def path_text(query: Query, *, is_joined: bool) -> str:
@@ -105,18 +116,10 @@ def missing_requirement() -> str | None:
 
     if not json_scan.COMPILED or sys.byteorder != "little":
         return "this installation has no compiled scanner"
-    with suppress(PackageNotFoundError):
-        if find_spec("pyarrow") is not None and int(version("pyarrow").partition(".")[0]) >= PYARROW_MIN:
+    if find_spec("pyarrow") is None:
+        return f"the extra is missing: {_INSTALL}"
+    # An interrupted upgrade leaves metadata without a version.
+    with suppress(PackageNotFoundError, KeyError, ValueError):
+        if int(str(version("pyarrow")).partition(".")[0]) >= PYARROW_MIN:
             return None
-    return "the extra is missing: pip install 'ottla[analytics]'"
-
-
-@cache
-def _can_import() -> bool:
-    """A broken installation of pyarrow must not stop a query that runs without it."""
-    try:
-        import_module("pyarrow.compute")
-    except ImportError as error:
-        log.warning("backlogs are processed row by row, because pyarrow cannot be imported", error=error)
-        return False
-    return True
+    return f"it needs pyarrow {PYARROW_MIN} or later: {_INSTALL}"

@@ -70,3 +70,23 @@ def test_without_the_extra_a_backlog_takes_the_general_path() -> None:
 
 def test_so_it_does_if_pyarrow_is_broken() -> None:
     path_and_imports(lags=True, before="sys.modules['pyarrow.compute'] = None")
+
+
+def test_so_it_does_if_pyarrow_was_built_for_another_numpy(tmp_path: Path) -> None:
+    (tmp_path / "pyarrow.py").write_text("raise ValueError('numpy.dtype size changed')")
+    path_and_imports(lags=True, before=f"sys.path.insert(0, {str(tmp_path)!r})")
+
+
+@pytest.mark.parametrize("kernel", ["min_max", "indices_nonzero = pc.bit_wise_not"], ids=["decoding", "computing"])
+def test_so_it_does_if_a_kernel_fails(kernel: str) -> None:
+    path_and_imports(lags=True, before=f"import pyarrow.compute as pc; pc.{kernel} = None")
+
+
+@pytest.mark.parametrize("metadata", ["Name: pyarrow\nVersion: 19.0.1", ""], ids=["too old", "half removed"])
+def test_explain_names_the_version_of_pyarrow_that_it_needs(tmp_path: Path, metadata: str) -> None:
+    (tmp_path / "pyarrow-19.0.1.dist-info").mkdir()
+    (tmp_path / "pyarrow-19.0.1.dist-info" / "METADATA").write_text(metadata)
+    assert path_and_imports(lags=True, before=f"sys.path.insert(0, {str(tmp_path)!r})") == [
+        "Backlog: row by row, because it needs pyarrow 20 or later: pip install 'ottla[analytics]'",
+        "[]",
+    ]
