@@ -3,6 +3,7 @@
 import logging
 import pickle
 import signal
+import socket
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
@@ -67,6 +68,15 @@ def test_a_cancel_request_reaches_the_process(served):
                 running.result()
         client.cancel_safe()
         assert client.execute("SELECT 1").fetchone() == (1,)
+
+
+def test_a_program_may_have_a_default_timeout_for_sockets(serve):
+    socket.setdefaulttimeout(300)
+    try:
+        with serve(in_processes=True) as served, served.connect() as client:
+            assert client.execute("SELECT 1").fetchone() == (1,)
+    finally:
+        socket.setdefaulttimeout(None)
 
 
 @pytest.mark.soak

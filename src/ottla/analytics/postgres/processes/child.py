@@ -9,7 +9,6 @@ import socket
 import sys
 import threading
 from multiprocessing.connection import Connection as Pipe
-from multiprocessing.reduction import recv_handle
 from typing import Final, NoReturn
 
 from msgspec.structs import replace
@@ -41,8 +40,7 @@ class SessionProcess:
         self._watchdog = watchdog
         self._setup: Setup = gateway.recv()
         self._state: SessionState = gateway.recv()
-        client = socket.socket(fileno=recv_handle(gateway))
-        self._channel = Channel(client, send_timeout_ms=self._setup.send_timeout_ms)
+        self._channel = Channel(_receive_socket(gateway), send_timeout_ms=self._setup.send_timeout_ms)
         self._channel.put_buffers(self._state.buffers)
         self._cancellation = Cancellation()
         self._ceiling = MemoryCeiling(self._setup.query_bytes_max)
@@ -114,6 +112,14 @@ class SessionProcess:
         with self._reporting:
             self._gateway.send(report)
             self._watchdog.exit()
+
+
+def _receive_socket(gateway: Pipe) -> socket.socket:
+    with socket.fromfd(gateway.fileno(), socket.AF_UNIX, socket.SOCK_STREAM) as copy:
+        _, descriptors, _, _ = socket.recv_fds(copy, 1, 1)
+    if not descriptors:
+        raise EOFError
+    return socket.socket(fileno=descriptors[0])
 
 
 def main(directory: str) -> None:

@@ -7,7 +7,6 @@ import threading
 from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from multiprocessing.connection import Connection as Pipe
-from multiprocessing.reduction import send_handle
 from tempfile import mkdtemp
 from typing import Final
 
@@ -26,6 +25,9 @@ class Child:
         """Start it. Raises ``OSError``."""
         own_end, child_end = socket.socketpair()
         with own_end, child_end, ExitStack() as cleanup:
+            # With the program's `socket.setdefaulttimeout` they would not block, in either process.
+            own_end.setblocking(True)
+            child_end.setblocking(True)
             self._directory = mkdtemp(prefix="ottla-gateway-")
             cleanup.callback(shutil.rmtree, self._directory, ignore_errors=True)
             self._process = subprocess.Popen(
@@ -35,6 +37,7 @@ class Child:
                 # A session of its own, so that an interrupt from the terminal reaches only the gateway.
                 start_new_session=True,
             )
+            self._socket = own_end.dup()
             self._pipe = Pipe(own_end.detach())
             cleanup.pop_all()
         self._sending = threading.Lock()
@@ -50,7 +53,7 @@ class Child:
             with self._sending:
                 self._pipe.send(setup)
                 self._pipe.send(state)
-                send_handle(self._pipe, channel.fileno(), self._process.pid)
+                socket.send_fds(self._socket, [b"\0"], [channel.fileno()])
                 self._has_session = True
             while (report := self._pipe.recv()) == CANCEL:
                 self._cancelled.set()
@@ -78,6 +81,7 @@ class Child:
         with self._sending:
             self._has_session = False
             self._pipe.close()
+            self._socket.close()
         self._cancelled.set()
         shutil.rmtree(self._directory, ignore_errors=True)
 
