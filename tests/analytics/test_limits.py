@@ -32,6 +32,27 @@ with connect(sys.argv[1]) as connection:
         except AnalyticsError as error:
             print(error)
 """
+GROWING_COMMAND = """
+import sys
+from ottla.analytics import Connection, watchdog
+from ottla.cli import main
+
+def sql(connection, text, run=Connection.sql):
+    if "grown" in text:
+        watchdog.resident_bytes = lambda: 10**10
+    return run(connection, text)
+
+Connection.sql = sql
+status = main.run(sys.argv[1:])
+print("returned", file=sys.stderr)
+sys.exit(status)
+"""
+
+
+def with_growth(bootstrap: str, script: str) -> subprocess.CompletedProcess[str]:
+    """Run `ottla query` in a process that seems to have 10 GB from the statement with the word `grown` on."""
+    command = [sys.executable, "-c", GROWING_COMMAND, "query", "-b", bootstrap, "-o", "csv", script]
+    return subprocess.run(command, capture_output=True, text=True, check=False)
 
 
 def interrupted(command: list[str], temporary: Path) -> tuple[int, str]:
@@ -68,6 +89,20 @@ def test_the_command_limits_memory_that_duckdb_does_not_count(ottla_bootstrap: s
     done = subprocess.run([*command, "SELECT len(range(300_000_000))"], capture_output=True, text=True, check=False)
     assert done.returncode == 1
     assert "used more than 432 MiB, with a memory limit of 32 MiB\nfix: raise --memory-limit." in done.stderr
+
+
+def test_the_ceiling_follows_a_statement_that_sets_the_limit(ottla_bootstrap: str) -> None:
+    script = "PRAGMA max_memory = '-1'; SELECT 1 AS grown; SET memory_limit = '20GB'; SELECT 2 AS later"
+    done = with_growth(ottla_bootstrap, script)
+    assert (done.returncode, done.stdout.split()) == (0, ["grown", "1", "later", "2"])
+
+
+def test_the_command_exits_after_an_overrun_although_the_statement_has_ended(ottla_bootstrap: str) -> None:
+    """The memory may stay with the process, or be its peak, so the prompt would refuse all later statements."""
+    done = with_growth(ottla_bootstrap, "SELECT 1 AS grown")
+    assert done.returncode == 1
+    assert "fix: raise --memory-limit." in done.stderr
+    assert "returned" not in done.stderr
 
 
 def test_a_csv_file_is_held_beside_the_limit(ottla_bootstrap: str, tmp_path: Path, monkeypatch) -> None:

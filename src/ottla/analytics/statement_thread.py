@@ -20,7 +20,8 @@ class StatementThread:
 
     def __init__(self, interrupt: Callable[[], None]) -> None:
         self.ceiling: MemoryCeiling | None = None
-        """Set by `ottla query`, which ends its process if a statement is abandoned."""
+        """Set by `ottla query`, which ends its process if a statement is abandoned or has exceeded the ceiling."""
+        self.has_overrun = False
         self._interrupt = interrupt
         self._grace: GracePeriod | None = None
         self._abandoned: Future[Any] | None = None
@@ -58,6 +59,7 @@ class StatementThread:
             if not future.done():
                 self._abandoned = future
         if overrun is not None:
+            self.has_overrun = True
             self.interrupt()
             raise duckdb.OutOfMemoryException(overrun)
         if not future.done():

@@ -35,9 +35,7 @@ class MemoryCeiling:
     """How much the resident memory of this process may grow from now on, if its DuckDB has a certain limit."""
 
     def __init__(self, memory_limit_bytes: int) -> None:
-        self._limit_bytes = memory_limit_bytes
-        # DuckDB's allocator keeps freed memory for a while, so a statement within the limit can occupy more.
-        self._growth_bytes_max = memory_limit_bytes * 3 // 2 + _OVERHEAD_BYTES
+        self.limit_bytes = memory_limit_bytes
         self._start_bytes = resident_bytes()
         self._is_suspended = False
 
@@ -54,11 +52,13 @@ class MemoryCeiling:
 
     def overrun(self) -> str | None:
         """Return the message for the user if the process has grown by more."""
-        if self._is_suspended or resident_bytes() - self._start_bytes <= self._growth_bytes_max:
+        # DuckDB's allocator keeps freed memory for a while, so a statement within the limit can occupy more.
+        growth_bytes_max = self.limit_bytes * 3 // 2 + _OVERHEAD_BYTES
+        if self._is_suspended or resident_bytes() - self._start_bytes <= growth_bytes_max:
             return None
         return (
-            f"the statement was ended because it used more than {self._growth_bytes_max // _MIB} MiB, "
-            f"with a memory limit of {self._limit_bytes // _MIB} MiB"
+            f"the statement was ended because it used more than {growth_bytes_max // _MIB} MiB, "
+            f"with a memory limit of {self.limit_bytes // _MIB} MiB"
         )
 
 

@@ -5,13 +5,14 @@ import sys
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
-from typing import NoReturn
+from typing import Final, NoReturn
 
 import duckdb
 
 from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice
 from ottla.analytics.cells import UnprintableError
 from ottla.analytics.connection import MEMORY_LIMIT_BYTES
+from ottla.analytics.database import words_of
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.watchdog import MemoryCeiling
 from ottla.cli.calls.schemas import failure_of
@@ -23,6 +24,9 @@ from ottla.cli.query.output import encoded, print_table, replacing, rows_of, wit
 from ottla.cli.query.scripts import Statement
 from ottla.cli.query.watch import Watch
 from ottla.formats.registry_client import RegistryClientError
+from ottla.operations.changes.units import parse_size
+
+_MEMORY_SETTINGS: Final = frozenset(("memory_limit", "max_memory"))
 
 
 @contextmanager
@@ -42,7 +46,8 @@ class Runner:
         self.connection = connection
         self._options = options
         self._thread = connection._session.thread  # noqa: SLF001 - only the owner of the process may use it
-        self._thread.ceiling = MemoryCeiling(options.memory_bytes() or MEMORY_LIMIT_BYTES)
+        self._ceiling = MemoryCeiling(options.memory_bytes() or MEMORY_LIMIT_BYTES)
+        self._thread.ceiling = self._ceiling
 
     def run(self, statements: Sequence[Statement]) -> None:
         """Run statements up to the first error. Only the rows of the last one go to a file or a topic."""
@@ -51,9 +56,16 @@ class Runner:
                 with explained(statement.place):
                     self._run(statement.text, is_last=statement is statements[-1])
             except BaseException as error:
-                if self._thread.is_abandoned:
+                # The memory of an overrun may stay with the process. Without /proc, only its peak is known.
+                if self._thread.is_abandoned or self._thread.has_overrun:
                     self._exit(error)
                 raise
+            if not _MEMORY_SETTINGS.isdisjoint(words_of(statement.text)):
+                self._follow_memory_limit()
+
+    def _follow_memory_limit(self) -> None:
+        [(limit,)] = self.connection.database.execute("SELECT current_setting('memory_limit')").fetchall()
+        self._ceiling.limit_bytes = parse_size(limit)
 
     def _exit(self, error: BaseException) -> NoReturn:
         """End a statement that DuckDB does not end, with the process. Its file and its transaction are already gone."""
