@@ -260,6 +260,8 @@ def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, m
             f"WITH c AS (COPY (SELECT 1) TO '{spill}/out.csv') SELECT 1",
             "FROM json_execute_serialized_sql(json_serialize_sql('SELECT 1'))",
             f"EXPLAIN ANALYZE COPY (SELECT 1) TO '{spill}/out.csv'",
+            "FROM enable_logging(storage = 'stdout')",
+            "CALL enable_profiling()",
         ):
             # DuckDB 1.5 does not parse COPY in a common table expression.
             is_unknown = RELEASE < (2, 0) and text.startswith("WITH")

@@ -20,7 +20,9 @@ Parameters = list[Any] | dict[str, Any] | None
 
 _ERROR_CLASSES: Final = {name.lower(): kind for name, kind in vars(duckdb).items() if name.endswith("Exception")}
 
-_NESTED_STATEMENT: Final = re.compile(r"\b(as|materialized)( \()+ copy\b|\b(query|json_execute_serialized_sql) \(")
+_NESTED_STATEMENT: Final = re.compile(
+    r"\b(as|materialized)( \()+ copy\b|\b(query|json_execute_serialized_sql|enable_logging|enable_profiling) \("
+)
 
 SANDBOX_SPILL_MAX: Final = "16GiB"
 _SANDBOX: Final = f"""
@@ -120,7 +122,7 @@ def _token_positions(script: str) -> list[int]:
 def may_write_files(statement: Parsed) -> bool:
     """Return True if a statement is or contains COPY or the like, or runs SQL from a string.
 
-    DuckDB's sandbox would let it write to the spill directory.
+    DuckDB's sandbox would let it write to the spill directory. That of DuckDB 1.5 also lets a query turn on a log.
     """
     words = words_of(statement.text)
     if statement.type != duckdb.StatementType.SELECT and not {"copy", "attach", "export"}.isdisjoint(words):
