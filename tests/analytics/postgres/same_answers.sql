@@ -71,3 +71,9 @@ SELECT id FROM sales WHERE paid AND doc::json -> 'b' ->> 'c' = 'x' OR doc::jsonb
 SELECT * FROM json_each('{"a":1,"b":"x"}') a, jsonb_each_text('{"c":"y"}') AS b(k, v), json_array_elements('[1,{}]') c, json_array_elements_text('["s"]'), json_object_keys('{"k":1}') ORDER BY a.key, c.value::text
 SELECT jsonb_array_elements_text('["a",null,1]'), jsonb_build_array(1, 'a', NULL, 0.5), jsonb_typeof('1.5'), jsonb_array_length('[1]')
 SELECT row_to_json(t), json_build_object(id, placed) FROM (SELECT id, word, price, placed::text FROM sales) t ORDER BY id
+-- Columns with the names of the macros' parameters
+SELECT other > '2024-01-01 00:00:00+01', string = '1.50', number > 0.5, form = '{1}', argument_1 < '1.5' FROM (VALUES ('2023-12-31 23:30:00Z'::timestamptz, 1.5, 0.5::real, ARRAY[1], 2.5)) t(other, string, number, form, argument_1)
+SELECT (t).id, (t).word::text FROM sales t ORDER BY 1
+-- Checked values
+SELECT lag(n) OVER (ORDER BY stamp::timestamptz), rank() OVER (PARTITION BY stamp::date ORDER BY n::int) FROM (VALUES ('2024-01-01T10:00:00Z', '10'), ('2024-01-01T10:30:00+01:00', '9')) t(stamp, n) ORDER BY n
+SELECT format('%I', a), format('%I', b), n > 1.5 FROM (VALUES ('x', 'y')) t(a, b), (SELECT NULL::int + NULL AS n) u

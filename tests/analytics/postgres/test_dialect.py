@@ -173,9 +173,9 @@ def test_refusals_say_why(client, expression, state, words):
 
 
 def test_errors_do_not_quote_the_translation(client):
-    for expression in ("x / 0", "(x + 1) || missing"):
+    for expression in ("x / 0", "(x + 1) || missing", "(x || '.5')::int"):
         error = ask(client, f"SELECT {expression} FROM (VALUES (1)) t(x)")
-        assert not re.search("_operand|_postgres|invoke", error.diag.message_primary)
+        assert not re.search("_operand|_postgres|invoke|failure", error.diag.message_primary)
 
 
 def test_parameters_mean_what_literals_mean(both):
@@ -199,6 +199,11 @@ def test_parameters_mean_what_literals_mean(both):
         ("SELECT paid, count(*) / 1, sum(len(sizes)) FROM ORDERS WHERE paid GROUP BY ALL", (True, 1, 2)),
         ("SELECT address::text, counts::text FROM ORDERS WHERE paid", ('{"city":"Oslo"}', '{"a":1}')),
         ("SELECT col1, #1 FROM (VALUES (1, 2))", (2, 1)),
+        ("SELECT TRY(s::int + 1), TRY(s::date), TRY(7 / 2) FROM (SELECT 'x' AS s)", (None, None, 3)),
+        (
+            "SELECT s::int AS n, n + 1, sum(0.5) AS total FROM (SELECT '1' AS s) GROUP BY s HAVING total < 1.5",
+            (1, 2, 0.5),
+        ),
         ("SELECT 7 AS a, a / 2 AS b, b * 2 WHERE b = 3", (7, 3, 6)),
         (
             "SELECT [x / 2 FOR x IN [4, 5]], list_transform([1], lambda x: x + 1), 'abc'[-1], 'abc'[-2:]",
@@ -241,3 +246,16 @@ def test_translated_conditions_still_limit_what_is_fetched(client, orders):
     [(_, plan)] = client.execute(f"EXPLAIN SELECT id FROM {orders} WHERE {condition}")
     assert "invoke" not in plan
     assert "_timestamp" in plan
+
+
+@pytest.mark.parametrize(
+    "condition",
+    [
+        "_timestamp > '2026-01-01 00:00:00+01'",
+        "_timestamp BETWEEN '2026-01-01T00:00:00-05:00' AND '2126-01-01 00:00:00 Europe/Oslo'",
+    ],
+)
+def test_a_literal_with_the_type_of_a_column_stays_a_constant(client, orders, condition):
+    [(_, plan)] = client.execute(f"EXPLAIN SELECT id FROM {orders} WHERE {condition}")
+    assert "invoke" not in plan
+    assert "Filters" in plan

@@ -15,6 +15,8 @@ from ottla.formats.registry.rest import RegistryClientError
 _log: Final = logging.getLogger(__name__)
 _TRANSLATED_LINE: Final = re.compile(r"\s*\nLINE \d+: [^\n]*(_operand_|_postgres_|invoke\().*", re.DOTALL)
 """DuckDB's excerpt of a query, if it shows the translation instead of what the client has sent."""
+_FAILURE: Final = re.compile(r"Could not convert string '<failure>(.*)</failure>' to BOOL", re.DOTALL)
+"""The message of ``_fail`` in ``dialect/definitions/casts.sql``."""
 
 
 class SqlState(StrEnum):
@@ -115,6 +117,8 @@ def for_client(error: Exception) -> PostgresError:
     """Return any failure of a statement with its SQLSTATE."""
     if isinstance(error, PostgresError):
         return error
+    if isinstance(error, duckdb.ConversionException) and (failure := _FAILURE.search(str(error))):
+        error = duckdb.InvalidInputException(failure[1])
     message = for_command_line(str(error))
     if "Division by zero" in message:
         # DuckDB would quote the translation, and advise a setting that is locked.

@@ -35,6 +35,13 @@ class Builder:
         """Return a call of a function in ``definitions/``."""
         return self.apply(f'pg."{name}"({", ".join(f"${index}" for index in range(len(operands)))})', *operands)
 
+    def call_like(self, name: str, typed: Node, *constants: Node) -> Node:
+        """Return a call of a definition that uses only the type of its first argument.
+
+        Without its value, DuckDB folds the call into a constant. Only a comparison with one limits what a scan fetches.
+        """
+        return self.call(name, self.parser.expression("CASE WHEN false THEN $typed END", typed=typed), *constants)
+
     def string(self, text: str | None) -> Node:
         return self.parser.string(text)
 

@@ -151,7 +151,7 @@ def with_compared_literals(operands: list[Node], builder: Builder) -> list[Node]
         return [first, *others]
     return [
         first,
-        *(builder.call("_fraction_like", first, other) if _is_fraction(other) else other for other in others),
+        *(builder.call_like("_fraction_like", first, other) if _is_fraction(other) else other for other in others),
     ]
 
 
@@ -166,11 +166,11 @@ def _is_untyped(node: Node) -> bool:
 def _typed_literal(node: Node, typed: Node, builder: Builder) -> Node:
     text = string_literal(node) or ""
     if _FRACTION.fullmatch(text):
-        return builder.call("_number_like", typed, node, builder.parser.expression(text))
+        return builder.call_like("_number_like", typed, node, builder.parser.expression(text))
     if _HEXADECIMAL.fullmatch(text):
-        return builder.call("_bytes_like", typed, node)
+        return builder.call_like("_bytes_like", typed, node)
     if _UNUSUAL_TIME.fullmatch(text):
-        return builder.call("_time_like", typed, node)
+        return builder.call_like("_time_like", typed, node)
     if text.startswith(("{", "[")):
         with suppress(ValueError):
             return builder.call("_array_like", typed, node, builder.array(text))

@@ -56,6 +56,8 @@ def _own_name(expression: Node) -> str:
     match expression:
         case {"class": "COLUMN_REF", "column_names": [*_, str(name)]}:
             return name
+        case {"type": "STRUCT_EXTRACT", "children": [_, {"literal": {"text": str(name)}}]}:
+            return name
         case {"function_name": str(name), "order_bys": {"orders": [_]}} if name in _ORDERED_SETS:
             return _ORDERED_SETS[name]
         case {"function_name": str(name)} if _is_interval_literal(expression):

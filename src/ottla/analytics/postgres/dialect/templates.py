@@ -12,7 +12,7 @@ from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
 _SPECIFIER: Final = re.compile(r"%%|%(?:(?P<position>[1-9]\d*)\$)?(?P<left>-*)(?P<width>[1-9]\d{0,5})?(?P<type>[sIL])")
 _CONVERSIONS: Final = {
     "s": "coalesce(pg._output({0}), '')",
-    "I": "coalesce(pg.quote_ident(pg._output({0})), error('null values cannot be formatted as an SQL identifier'))",
+    "I": "coalesce(pg.quote_ident(pg._output({0})), pg._fail('null values cannot be formatted as an SQL identifier'))",
     "L": "coalesce(pg.quote_literal(pg._output({0})), 'NULL')",
 }
 

@@ -24,7 +24,7 @@ FUNCTION array_to_string(items, separator) AS if(items IS NULL OR separator IS N
 
 -- No array contains NULL.
 FUNCTION "@>"(a array, b array) AS if(a IS NULL, NULL, a @> b AND list_count(b) = len(b));
-FUNCTION "@>"(a json|nested, b) AS error('the operator @> is not supported for jsonb: compare the fields with ->>')::BOOLEAN;
+FUNCTION "@>"(a json|nested, b) AS pg._fail('the operator @> is not supported for jsonb: compare the fields with ->>')::BOOLEAN;
 FUNCTION "<@"(a, b) AS pg."@>"(b, a);
 
 FUNCTION series_to_array(low int4, high int4) AS generate_series(low, high)::INTEGER[];

@@ -1,5 +1,9 @@
 -- Casts, and the text of values. dialect/functions.py explains the format.
 
+-- Raises a message, which errors.py takes out of that of the cast. DuckDB's error() is volatile, so a checked value
+-- could not order a window, be used by its alias, stand in TRY(), or be folded into a constant.
+FUNCTION _fail(message) AS CASE WHEN ('<failure>' || message || '</failure>')::BOOLEAN THEN NULL END;
+
 -- A decimal keeps its type. A double keeps 15 digits, as in PostgreSQL.
 FUNCTION _numeric(x integer|null) AS x::DECIMAL(20, 0);
 FUNCTION _numeric(x numeric) AS x;
@@ -9,7 +13,7 @@ FUNCTION _numeric_array(items) AS list_transform(items, lambda _item: pg._numeri
 FUNCTION _unrounded(number) AS invoke(lambda _digits: if(
     length(rtrim(regexp_extract(_digits, '\.(\d+)', 1), '0'))
         - coalesce(TRY_CAST(regexp_extract(_digits, '[eE](.+)', 1) AS INTEGER), 0) > 18,
-    error(_digits || ' has more than 18 decimal places: give a precision and a scale, as in numeric(38, 6)'),
+    pg._fail(_digits || ' has more than 18 decimal places: give a precision and a scale, as in numeric(38, 6)'),
     _digits
 ), number);
 
@@ -17,7 +21,7 @@ FUNCTION _unrounded(number) AS invoke(lambda _digits: if(
 FUNCTION _for_decimal(x float) AS pg._digits(x);
 FUNCTION _for_decimal(x) AS x;
 FUNCTION _for_integer(x text) AS
-    if(regexp_matches(x, '^[\s+-]*\d*[.eE]'), error('invalid input syntax for type integer: "' || x || '"'), x);
+    if(regexp_matches(x, '^[\s+-]*\d*[.eE]'), pg._fail('invalid input syntax for type integer: "' || x || '"'), x);
 FUNCTION _for_integer(x) AS x;
 FUNCTION _for_bytea(x text) AS if(starts_with(x, '\x'), unhex(x[3:]), if(contains(x, '\'), x::BLOB, encode(x)));
 FUNCTION _for_bytea(x) AS x;
@@ -25,9 +29,9 @@ FUNCTION _for_time(x timestamptz) AS x::TIMESTAMP;
 FUNCTION _for_time(x) AS x;
 -- DuckDB takes the first number for the year, and PM, CET or an offset after a space for the name of a zone.
 FUNCTION _for_instant(x text) AS CASE
-    WHEN regexp_matches(x, '^\s*\d\d?\D') THEN error('write the date "' || x || '" as YYYY-MM-DD')
+    WHEN regexp_matches(x, '^\s*\d\d?\D') THEN pg._fail('write the date "' || x || '" as YYYY-MM-DD')
     WHEN regexp_matches(x, ':[\d.]+ *[A-Za-z][\w:+-]*\s*$') AND NOT regexp_matches(x, '\d *(Z|UTC|GMT)\s*$')
-        THEN error('write the time "' || x || '" with 24 hours, and with an offset or a zone such as Europe/Oslo')
+        THEN pg._fail('write the time "' || x || '" with 24 hours, and with an offset or a zone such as Europe/Oslo')
     ELSE regexp_replace(x, '(:[\d.]+) +([+-]\d)', '\1\2')
 END;
 FUNCTION _for_instant(x) AS x;

@@ -7,7 +7,7 @@ FUNCTION "/"(a exact, b exact) AS pg._quotient(a, b);
 FUNCTION "/"(a exact, b text) AS pg._quotient(a, pg._numeric(b));
 FUNCTION "/"(a real, b real) AS a // b;
 FUNCTION "/"(a number|text, b number|text) AS a::DOUBLE // b::DOUBLE;
-FUNCTION "/"(a interval, b number) AS if(b = 0 AND a IS NOT NULL, error('Division by zero'), a / b::DOUBLE);
+FUNCTION "/"(a interval, b number) AS if(b = 0 AND a IS NOT NULL, pg._fail('Division by zero'), a / b::DOUBLE);
 
 -- A division of doubles gives the whole part, and another one 15 digits of the exact remainder: 0.3 / 0.1 is 3.
 FUNCTION _quotient(a, b) AS invoke(
@@ -49,7 +49,7 @@ FUNCTION "<<"(a int4, b integer) AS a << cast_to_type(pg._checked_shift(b, 32), 
 FUNCTION "<<"(a integer, b integer) AS a << pg._checked_shift(b, 64);
 FUNCTION ">>"(a int4, b integer) AS a >> cast_to_type(pg._checked_shift(b, 32), a);
 FUNCTION ">>"(a integer, b integer) AS a >> pg._checked_shift(b, 64);
-FUNCTION _checked_shift(n, bits) AS if(n < 0 OR n >= bits, error('the shift is negative, or wider than the number'), n);
+FUNCTION _checked_shift(n, bits) AS if(n < 0 OR n >= bits, pg._fail('the shift is negative, or wider than the number'), n);
 
 FUNCTION round(x float) AS round_even(x::DOUBLE, 0);
 FUNCTION round(x integer) AS x::DOUBLE;
@@ -71,7 +71,7 @@ FUNCTION width_bucket(x exact, low exact, high exact, buckets) AS
 FUNCTION width_bucket(x, low, high, buckets) AS
     pg._bucket(floor(buckets * (x::DOUBLE - low::DOUBLE) // (high::DOUBLE - low::DOUBLE)), buckets);
 FUNCTION _bucket(below, buckets) AS invoke(lambda _below: CASE
-    WHEN buckets <= 0 OR isnan(_below::DOUBLE) THEN error('width_bucket needs numbers, and a count greater than zero')
+    WHEN buckets <= 0 OR isnan(_below::DOUBLE) THEN pg._fail('width_bucket needs numbers, and a count greater than zero')
     WHEN _below < 0 THEN 0
     WHEN _below >= buckets THEN buckets + 1
     ELSE _below + 1

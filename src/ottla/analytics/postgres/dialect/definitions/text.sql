@@ -4,16 +4,16 @@ FUNCTION "||"(a array, b array|null) AS pg.array_cat(a, b);
 FUNCTION "||"(a null, b array) AS b;
 FUNCTION "||"(a array, b) AS list_append(a, b);
 FUNCTION "||"(a, b array) AS list_prepend(a, b);
-FUNCTION "||"(a json, b json) AS error('the operator || is not supported for jsonb: use json_merge_patch()')::JSON;
+FUNCTION "||"(a json, b json) AS pg._fail('the operator || is not supported for jsonb: use json_merge_patch()')::JSON;
 FUNCTION "||"(a bytea, b bytea|text) AS a || b::BLOB;
 FUNCTION "||"(a, b) AS pg._text(a) || pg._text(b);
 
 -- DuckDB counts a negative start from the end, and a negative length backwards.
-FUNCTION substring(string text|null, start text) AS error('a computed regular expression is not supported')::VARCHAR;
+FUNCTION substring(string text|null, start text) AS pg._fail('a computed regular expression is not supported')::VARCHAR;
 FUNCTION substring(string text|null, start) AS substring(string, start + greatest(1 - start, 0));
 FUNCTION substring(string text|null, start, size) AS if(
     size < 0 AND string IS NOT NULL AND start IS NOT NULL,
-    error('negative substring length not allowed'),
+    pg._fail('negative substring length not allowed'),
     substring(string, start + greatest(1 - start, 0), size - least(size, greatest(1 - start, 0)))
 );
 FUNCTION overlay(string text, new, start) AS pg._overlay(string, new, start, length(new));
@@ -56,12 +56,12 @@ FUNCTION sha256(x bytea) AS unhex(sha256(x));
 FUNCTION encode(bytes, encoding) AS CASE lower(encoding)
     WHEN 'hex' THEN lower(hex(bytes::BLOB))
     WHEN 'base64' THEN regexp_replace(base64(bytes::BLOB), '.{76}', '\0' || chr(10), 'g')
-    ELSE error('encode() supports hex and base64')
+    ELSE pg._fail('encode() supports hex and base64')
 END;
 FUNCTION decode(string text, encoding) AS CASE lower(encoding)
     WHEN 'hex' THEN unhex(string)
     WHEN 'base64' THEN from_base64(replace(string, chr(10), ''))
-    ELSE error('decode() supports hex and base64')
+    ELSE pg._fail('decode() supports hex and base64')
 END;
 
 FUNCTION quote_literal(x) AS invoke(
@@ -85,14 +85,14 @@ FUNCTION quote_ident(word) AS if(
 -- A computed pattern or replacement cannot be translated, so it must mean the same to RE2.
 FUNCTION _checked_pattern(pattern, options) AS if(
     regexp_matches(pattern, '\\[a-ce-zA-CE-Z]|\[[:.=]|^\(\?[^:]'),
-    error('a computed regular expression cannot have flags, classes or escapes other than \d'),
+    pg._fail('a computed regular expression cannot have flags, classes or escapes other than \d'),
     options || pattern
 );
 FUNCTION _checked_replacement(new) AS
-    if(regexp_matches(new, '\\($|[^1-9])'), error('a computed replacement can have only the escapes \1 to \9'), new);
+    if(regexp_matches(new, '\\($|[^1-9])'), pg._fail('a computed replacement can have only the escapes \1 to \9'), new);
 FUNCTION _regexp_substring(string, pattern, group_count) AS regexp_extract_all(string, pattern, least(group_count, 1))[1];
 FUNCTION _regexp_split(string, pattern, group_count) AS if(
     list_contains(regexp_extract_all(string, pattern), '') AND string != '' AND NOT regexp_full_match(pattern, '\(\?\w+\)'),
-    error('splitting at an empty match is not supported'),
+    pg._fail('splitting at an empty match is not supported'),
     regexp_split_to_array(string, pattern)
 );

@@ -29,7 +29,7 @@ FUNCTION date_bin(stride, x, origin timestamptz) AS
 FUNCTION date_bin(stride, x, origin) AS pg._bin(stride::INTERVAL, x::TIMESTAMP, origin::TIMESTAMP);
 FUNCTION _bin(stride, x, origin) AS if(
     year(stride) != 0 OR month(stride) != 0 OR epoch_us(stride) <= 0,
-    error('the stride of date_bin() must be positive, and cannot have months or years'),
+    pg._fail('the stride of date_bin() must be positive, and cannot have months or years'),
     x - to_microseconds(((epoch_us(x) - epoch_us(origin)) % epoch_us(stride) + epoch_us(stride)) % epoch_us(stride))
 );
 
@@ -42,7 +42,7 @@ FUNCTION _at_time_zone(zone, x) AS timezone(zone, x);
 -- To PostgreSQL, CET has no summer time, and UTC+3 is west of Greenwich.
 FUNCTION _checked_zone(zone text) AS if(
     NOT regexp_matches(zone, '(?i)^(UTC|GMT)$|/'),
-    error('the time zone "' || zone || '" is not supported: give a name such as Europe/Oslo'),
+    pg._fail('the time zone "' || zone || '" is not supported: give a name such as Europe/Oslo'),
     zone
 );
 FUNCTION _checked_zone(zone) AS zone;
