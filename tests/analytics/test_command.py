@@ -112,6 +112,7 @@ def test_all_formats_have_all_rows_and_columns(query: Query, monkeypatch, count:
 def test_a_plan_is_drawn_and_what_cannot_be_printed_is_refused(query: Query) -> None:
     assert len(query("EXPLAIN SELECT 1").out.splitlines()) > 2
     assert query("SELECT '[nan,]'::JSON AS a", "-o", "ndjson").out == '{"a":["NaN"]}\n'
+    assert "too deeply" in query("SELECT (repeat('[', 200_000) || repeat(']', 200_000))::JSON", code=1).err
     assert ("VARCHAR" if RELEASE >= (2, 0) else "VARIANT") in query("SELECT 1::VARIANT", code=1).err
 
 

@@ -72,13 +72,13 @@ def _each(array: pa.Array, convert: Callable[[Any], Any]) -> list[Any]:
 
 
 def _json(text: str) -> msgspec.Raw:
-    with suppress(msgspec.DecodeError):
+    with suppress(msgspec.DecodeError, RecursionError):
         return msgspec.Raw(msgspec.json.format(text, indent=-1))
     try:
         return msgspec.Raw(encode_decimals(schemaless_json(parse_json(text.encode()))))  # NaN becomes a string.
     except JSON_ERRORS:
         # DuckDB also accepts trailing commas.
-        raise UnprintableError(f"{abbreviated(text)!r} is not standard JSON") from None
+        raise UnprintableError(f"{abbreviated(text)!r} is not standard JSON, or is nested too deeply") from None
 
 
 def _nested(array: pa.Array, sql_type: DuckDBPyType) -> list[Any]:
