@@ -376,6 +376,7 @@ def test_standard_sql_has_the_permissions_of_the_user(platform: Platform) -> Non
         ("bob", 'SELECT amount * 1001 FROM "shop-orders" ORDER BY 1 DESC', "5005"),
         ("bob", "SELECT salary FROM public.payroll", "this user can see no topic of that name"),
         ("auditor", "SELECT salary FROM public.payroll", "TOPIC_AUTHORIZATION_FAILED"),
+        ("auditor", "SELECT salary::TEXT FROM payroll", "TOPIC_AUTHORIZATION_FAILED"),
         ("admin", "SELECT salary FROM public.payroll", "987654"),
     ]
     with chromium() as browser:
