@@ -151,9 +151,9 @@ def test_nan_and_blank_records_are_read_and_copied(ottla_bootstrap, db, load, ma
     found = db.sql(f"SELECT mass::VARCHAR, sex FROM {topic}")
     assert (found.fetchall(), found.skipped) == ([("nan", "NaN"), ("1.5", '"f"'), ("-inf", None)], {})
     assert db.sql(f"SELECT count(*) FROM {topic}").fetchall() == [(3,)]
-    copy = make_ottla_topic()
+    copy = load(rows[:1])
     db.sql(f"FROM {topic}").to_topic(copy)
-    assert json.dumps(values_of(ottla_bootstrap, copy)) == json.dumps(rows)
+    assert json.dumps(values_of(ottla_bootstrap, copy)[1:]) == json.dumps(rows)
     _write_file(db.sql(f"SELECT mass, sex FROM {topic} LIMIT 1"), tmp_path / "out", "ndjson")
     assert (tmp_path / "out").read_text() == '{"mass":"NaN","sex":"NaN"}\n'
 

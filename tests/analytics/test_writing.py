@@ -160,20 +160,14 @@ def test_nanoseconds_and_durations_keep_all_their_digits(db: Connection, make_ot
     ]
 
 
-def test_nan_is_not_added_to_a_topic_of_standard_json(db: Connection, make_ottla_topic, monkeypatch) -> None:
-    warnings: list[str] = []
-    monkeypatch.setattr(db, "warn", warnings.append)
-    standard, untidy = make_ottla_topic(), make_ottla_topic()
+def test_nan_is_not_added_to_a_topic_of_standard_json(db: Connection, make_ottla_topic) -> None:
+    standard, empty = make_ottla_topic(), make_ottla_topic()
     db.sql("SELECT 'NaN' AS text, 0.5 AS x").to_topic(standard)
-    for value in ("0 / 0", "[-1 / 0]", "'[NaN]'::JSON"):
-        with pytest.raises(AnalyticsError, match=r"row 1: .*standard JSON.*isfinite"):
-            db.sql(f"SELECT {value} AS x").to_topic(standard)
-    assert db.sql("SELECT if(isfinite(x), x, NULL) AS x FROM (SELECT 0 / 0 AS x)").to_topic(standard) == 1
-    assert not warnings
-    for _ in range(2):
-        db.sql("SELECT 0 / 0 AS x").to_topic(untidy)
-    [warning] = warnings
-    assert "strict parsers" in warning
+    for topic in (standard, empty):
+        for value in ("0 / 0", "[-1 / 0]", "'[NaN]'::JSON"):
+            with pytest.raises(AnalyticsError, match=r"row 1: .*standard JSON.*isfinite"):
+                db.sql(f"SELECT {value} AS x").to_topic(topic)
+        assert db.sql("SELECT if(isfinite(x), x, NULL) AS x FROM (SELECT 0 / 0 AS x)").to_topic(topic) == 1
 
 
 def test_nanoseconds_after_the_first_batch_are_kept_or_refused(db: Connection, make_ottla_topic) -> None:

@@ -37,6 +37,7 @@ from harness.round_trips.values import (
 )
 from harness.sql_session import Session
 from ottla import formats, streams
+from ottla.analytics.field_names import FieldNames
 from ottla.analytics.writing.destination import Destination
 from ottla.analytics.writing.records import RecordEncoder, Target
 from ottla.analytics.writing.tables import SourceColumn
@@ -341,8 +342,9 @@ def query_to_topic(case: Case, registries: Registries) -> list[Written]:
     }
     batch = pa.record_batch(arrays)
     form: Any = "json" if case.format == "primitive" else case.format
-    columns = list(map(SourceColumn, batch.schema))
-    encoder = RecordEncoder(columns, Target(topic=case.topic, format=form), registries.ottla, Destination())
+    columns = [SourceColumn(field, None, FieldNames()) for field in batch.schema]
+    target = Target(topic=case.topic, format=form)
+    encoder = RecordEncoder(columns, target, registries.ottla, Destination(), FieldNames())
     return [Written(record.key, record.value, record.headers) for record in encoder.encode(batch)]
 
 

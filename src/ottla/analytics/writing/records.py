@@ -102,14 +102,11 @@ class RecordEncoder:
             raise ValueError("tombstones need a key, and another column that is NULL in the rows to delete")
         if target.key_format is not None and not self._key.names:
             raise ValueError("a key format needs a key")
-        self._key_encoder, self._value_encoder, warning = _encoders(
+        self._key_encoder, self._value_encoder, self.key_warning = _encoders(
             self._key.type, self._value.type, target, registry, destination
         )
-        self.warnings = set() if warning is None else {warning}
-        """Why the topic's readers may not expect these records."""
         may_have_nan = any(part.kind in ("float32", "float64", "any") for part in self._value.type.walk())
         self._checks_nan = may_have_nan and self._value_encoder.is_schemaless and not destination.has_nan
-        self._has_earlier_values = "value" in destination.notations
         self._rows_before = 0
 
     @property
@@ -157,11 +154,7 @@ class RecordEncoder:
                 )
         payload = self._value_encoder.payload(value)
         if self._checks_nan and has_bare_nan(payload):
-            if self._has_earlier_values:
-                raise ValueError(f"the topic has standard JSON, which has no NaN or Infinity; {_WITHOUT_NAN}")
-            self.warnings.add(
-                f"{self._target.topic} now has NaN or Infinity, which strict parsers of JSON refuse; {_WITHOUT_NAN}"
-            )
+            raise ValueError(f"standard JSON has no NaN or Infinity; {_WITHOUT_NAN}")
         return payload
 
     def _each(self, convert: Convert, values: Sequence[Any], part: str) -> list[Any]:

@@ -60,8 +60,8 @@ def write_table(
             raise ValueError("transactional.id is set, but the rows are to be written without a transaction")
     write = _write_transaction if target.transaction else _write_directly
     count = write(_chunks(batches, encoder, target.topic, execution), target.topic, producer_arguments)
-    for warning in sorted(encoder.warnings) if count else ():
-        warn(warning)
+    if count and encoder.key_warning is not None:
+        warn(encoder.key_warning)
     return count
 
 
