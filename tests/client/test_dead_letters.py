@@ -405,8 +405,11 @@ def test_an_event_is_not_redriven_without_a_worker_for_its_retry(bootstrap: str,
 
     async def main() -> None:
         async with Admin(bootstrap) as admin:
-            await keyed_queue(admin, queue, INDEXED, [])
-            async with working(queue, reject, dead_letter_topic=f"dlq.{queue.topic}"):
+            # With an empty queue, the worker could be stopped before it has configured the group.
+            await keyed_queue(admin, queue, INDEXED, [b"ann"])
+            handled: asyncio.Queue[ShareRecord] = asyncio.Queue()
+            async with working(queue, handled.put, dead_letter_topic=f"dlq.{queue.topic}"):
+                await handled.get()
                 await queue.drained()
             async with Producer(bootstrap) as producer, queue.consumer(acknowledgement_mode="explicit") as consumer:
                 await producer.send(queue.topic, b"1", key=b"bob")
