@@ -28,6 +28,7 @@ OPTIONS = [
     "WITH (FORMAT 'csv', HEADER false, DELIMITER E'\\t', NULL 'a', ENCODING 'UTF8')",
     "(FORMAT csv, HEADER on, QUOTE '''', ESCAPE '\\', FORCE_QUOTE (s))",
     "(FORMAT csv, FORCE_QUOTE *, DELIMITER E'\\x3b')",
+    "(NULL E'\\u2400\\U0001F600')",
     "DELIMITER AS ';' NULL AS '' CSV QUOTE AS '|' FORCE QUOTE s",
 ]
 REFUSED = [

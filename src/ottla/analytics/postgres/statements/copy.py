@@ -12,7 +12,8 @@ from ottla.analytics.postgres.statements.tokens import Token, text_of
 
 _ESCAPES: Final = {"b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t"}
 _ESCAPE: Final = re.compile(
-    r"''|\\(?:(?P<octal>[0-7]{1,3})|(?:x|u00)(?P<hex>[0-9a-fA-F]{1,2})|(?P<other>.))", re.DOTALL
+    r"''|\\(?:(?P<octal>[0-7]{1,3})|(?P<hex>x[0-9a-fA-F]{1,2}|u[0-9a-fA-F]{4}|U[0-9a-fA-F]{8})|(?P<other>.))",
+    re.DOTALL,
 )
 
 
@@ -131,7 +132,7 @@ def _unescaped(escape: re.Match[str]) -> str:
     if escape["octal"]:
         return chr(int(escape["octal"], 8))
     if escape["hex"]:
-        return chr(int(escape["hex"], 16))
+        return chr(int(escape["hex"][1:], 16))
     character: str = escape["other"] or "'"
     return _ESCAPES.get(character, character)
 
