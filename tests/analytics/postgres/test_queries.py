@@ -175,3 +175,8 @@ def test_an_unreadable_topic_does_not_hide_the_others(served, orders, sampled, o
 def test_the_catalog_samples_just_the_topics_that_a_query_needs(client, orders, sampled, query, count):
     assert client.execute(query, [orders]).rowcount == count
     assert sampled == {orders}
+
+
+def test_an_error_that_quotes_the_words_division_by_zero_keeps_its_message(client):
+    with pytest.raises(Exception, match="in job 7"):
+        client.execute("SELECT 'Division by zero in job 7'::int")

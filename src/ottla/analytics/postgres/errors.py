@@ -120,7 +120,7 @@ def for_client(error: Exception) -> PostgresError:
     if isinstance(error, duckdb.ConversionException) and (failure := _FAILURE.search(str(error))):
         error = duckdb.InvalidInputException(failure[1])
     message = for_command_line(str(error))
-    if "Division by zero" in message:
+    if "Division by zero" in message and not isinstance(error, duckdb.ConversionException):
         # DuckDB would quote the translation, and advise a setting that is locked.
         message = "Division by zero"
     message = _TRANSLATED_LINE.sub("", message)
