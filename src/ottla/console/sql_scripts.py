@@ -107,7 +107,7 @@ class ScriptRun:
     async def _route(self, query: Query) -> Route:
         if "sql" not in self._backends.services:
             return Route(is_standard=True, text=query.text)
-        topics = [topic.name for topic in await self._backends.admin.list_topics()]
+        topics = [] if query.is_only_standard else [topic.name for topic in await self._backends.admin.list_topics()]
         try:
             relations = await self._relations() if query.needs_relations(topics) else {}
         except HttpError as error:
@@ -132,7 +132,8 @@ class ScriptRun:
         try:
             return await self._answer(route, ())
         except HttpError as error:
-            raise HttpError(400, f"{rejection}\nAs standard SQL: {error.message}") from None
+            status = 400 if error.status == 501 else error.status  # Without the extra, only the rejection counts.
+            raise HttpError(status, f"{rejection}\nAs standard SQL: {error.message}") from None
 
     async def _answer(self, route: Route, warnings: Sequence[str]) -> list[Any]:
         answer = await self._backends.answer_standard_sql(route.text)
