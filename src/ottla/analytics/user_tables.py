@@ -110,7 +110,7 @@ class UserTables:
             yield
 
     def convert(self, table: UserTable, targets: Collection[str], only: Collection[str] | None) -> None:
-        """Give a table doubles for good, in the columns that have any of the decimal types ``targets``."""
+        """Permanently change the columns that have any of the decimal types ``targets`` to doubles."""
         for column, fraction in table.fractions.items():
             if any(target in fraction.exact for target in targets) and (only is None or column.lower() in only):
                 change = f"ALTER {identifier(column)} TYPE {fraction.with_doubles}"
