@@ -4,6 +4,7 @@ import json
 from decimal import Decimal
 
 import duckdb
+import pyarrow as pa
 import pytest
 
 from ottla.analytics import AnalyticsError, connect
@@ -138,3 +139,36 @@ def test_a_table_keeps_the_names_of_fields(db, load):
     rows = db.sql('SELECT "ID", id FROM kept')
     assert rows.fetchall() == [(2, 1)]
     assert db.sql("FROM kept").field_names.of_columns(["id", "ID_1"]) == ["id", "ID"]
+
+
+@pytest.mark.parametrize(
+    "write",
+    [
+        "INSERT INTO kept FROM frame",
+        "INSERT INTO kept BY NAME SELECT * FROM over_frame",
+        "UPDATE kept SET x = frame.x FROM frame WHERE kept.id = 0",
+        "INSERT INTO kept PIVOT (SELECT 9 AS id, 'a' AS k, x FROM mills WHERE id = 0) ON k USING sum(x)",
+        "INSERT INTO kept FROM read_json('{directory}/more.json')",
+        "COPY kept FROM '{directory}/more.json'",
+        "INSERT INTO kept SELECT 9, least(sum(x), 4.125) FROM tenths",
+        "INSERT INTO kept SELECT 9, max::DOUBLE FROM (SUMMARIZE SELECT x FROM mills WHERE id = 0)",
+    ],
+)
+def test_no_write_to_a_table_rounds_a_fraction(db, tmp_path, write):
+    (tmp_path / "more.json").write_text('{"id": 9, "x": 4.125}')
+    db.register("frame", pa.table({"id": [9], "x": [4.125]}))
+    db.sql("CREATE VIEW over_frame AS FROM frame; CREATE TABLE kept AS SELECT id, x FROM tenths")
+    db.sql(write.format(directory=tmp_path))
+    assert db.sql("SELECT x FROM kept WHERE x BETWEEN 4.11 AND 4.2").fetchall() == [(4.125,)]
+
+
+def test_a_write_that_fits_or_is_a_mistake_leaves_a_table_exact(db, tmp_path):
+    rows = pa.table({"id": [9], "x": [Decimal("0.1")]})
+    db.register("frame", rows)
+    db.register("once", rows.to_reader())
+    db.sql("CREATE TABLE kept AS SELECT id, x FROM tenths; INSERT INTO kept FROM frame; INSERT INTO kept FROM once")
+    db.sql(f"COPY kept TO '{tmp_path}/out.csv'; COPY (FROM kept) TO '{tmp_path}/out.csv'")
+    for mistake in ("SELECT id, y FROM frame", "FROM missing", f"FROM read_json('{tmp_path}/missing.json')"):
+        with pytest.raises(duckdb.Error):
+            db.sql(f"INSERT INTO kept {mistake}")
+    assert repr(db.sql("SELECT sum(x) FROM kept").fetchall()) == repr([(Decimal("18.2"),)])

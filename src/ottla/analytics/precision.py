@@ -12,7 +12,7 @@ from ottla.analytics.database import Column
 from ottla.analytics.engines.interface import Engine, Form, Output, Signature
 from ottla.analytics.rewriting.rounding import Cast, decimal_casts, may_round, with_literals
 from ottla.analytics.statement import Statement
-from ottla.analytics.user_tables import UserTables, changed_table, created_query
+from ottla.analytics.user_tables import UserTable, UserTables, changed_table, created_query, is_copy_from
 
 
 class Precision:
@@ -33,6 +33,8 @@ class Precision:
         """Start a statement. ``run`` must be closed after the output."""
         if statement.may_have_fractions:
             self._avoid_rounding(statement)
+        if statement.reads_doubles and (table := _written_table(statement)):
+            self._convert(table, statement, self._casts(statement))
         run.enter_context(self._presented(statement))
         return self._engine.submit(statement.sql, statement.parameters, form)
 
@@ -66,7 +68,7 @@ class Precision:
         if statement.reads_doubles or statement.checked_widenings == widenings:
             return False
         casts = self._casts(statement)
-        if casts is not None and self._convert_changed_table(statement, _rounding(casts)):
+        if (table := _written_table(statement)) and self._convert(table, statement, casts):
             casts = self._casts(statement)
         if casts is None:
             statement.reads_doubles = may_round(with_literals(statement.text, statement.parameters))
@@ -78,20 +80,42 @@ class Precision:
         statement.checked_widenings = widenings
         return statement.reads_doubles
 
-    def _convert_changed_table(self, statement: Statement, rounding: set[Cast]) -> bool:
-        """Give doubles to the columns of a user's table that are too narrow for what a statement writes."""
-        if not rounding or statement.words.isdisjoint(("insert", "update", "merge")):
+    def _convert(self, table: UserTable, statement: Statement, casts: dict[Cast, bool] | None) -> bool:
+        """Give doubles to the columns that are too narrow for what a statement writes. Return True if any may be.
+
+        Without a plan that is not known, so all columns that it can write get them.
+        """
+        if casts is None:
+            targets = {fraction.exact for fraction in table.fractions.values()} if self._is_valid(statement) else set()
+        else:
+            targets = {cast.target for cast in _rounding(casts)}
+        names_columns = statement.words.isdisjoint(("insert", "copy"))
+        self._tables.convert(table, targets, statement.words if names_columns else None)
+        statement.use(self._tables.named([table.name.lower() for table in statement.user_tables]))
+        return bool(targets)
+
+    def _is_valid(self, statement: Statement) -> bool:
+        """Return False if a statement has no plan because of a mistake, which must not change a table."""
+        try:
+            self._engine.submit(f"EXPLAIN {statement.sql}", statement.parameters, "rows").close()
+        except (duckdb.BinderException, duckdb.CatalogException, duckdb.IOException):
             return False
-        only = None if "insert" in statement.words else statement.words
-        changed = [table for table in statement.user_tables if table.name.lower() == changed_table(statement.text)]
-        for table in changed:
-            self._tables.convert(table, {cast.target for cast in rounding}, only)
-        return bool(changed)
+        return True
 
     def _casts(self, statement: Statement) -> dict[Cast, bool] | None:
+        if is_copy_from(statement.text):
+            return None  # The reader of the file rounds, without a cast in the plan.
         with self._presented(statement):
             plan = self._engine.plan(with_literals(statement.sql, statement.parameters))
         return None if plan is None else decimal_casts(plan)
+
+
+def _written_table(statement: Statement) -> UserTable | None:
+    """Return the table with inferred decimals to which a statement writes values."""
+    tables = [table for table in statement.user_tables if table.fractions]
+    if not tables or statement.words.isdisjoint(("insert", "update", "merge", "copy")):
+        return None
+    return next((table for table in tables if table.name.lower() == changed_table(statement.text)), None)
 
 
 def _rounding(casts: dict[Cast, bool]) -> set[Cast]:

@@ -118,8 +118,9 @@ class UserTables:
                     self._database.execute(f"ALTER TABLE {table.qualified} {change}")
                 except duckdb.DependencyException:
                     raise AnalyticsError(
-                        f"the column {column} of {table.name} is a {fraction.exact}, which would round these values, "
-                        "and cannot become a DOUBLE while the table has an index: drop that, or round the values"
+                        f"the column {column} of {table.name} is a {fraction.exact}, which may round these values, and "
+                        "cannot become a DOUBLE while the table has an index: drop that, or round the values; "
+                        "those of a PIVOT or a file in a table of their own"
                     ) from None
 
     def _replace_by_view(self, table: UserTable, views: ExitStack) -> None:
@@ -161,6 +162,13 @@ def created_query(text: str) -> str | None:
     return None
 
 
+def is_copy_from(text: str) -> bool:
+    """Return True for ``COPY table FROM file``."""
+    words = [token.word for token in tokens_of(text)] if "copy" in text.lower() else []
+    directions = [word for word in words if word in ("from", "to")]
+    return words[:1] == ["copy"] and words[1:2] not in (["("], ["from"]) and directions[:1] == ["from"]
+
+
 def changed_table(text: str) -> str | None:
     """Return the name of the table that a statement writes to or replaces, in lower case."""
     tokens = tokens_of(text)
@@ -168,7 +176,8 @@ def changed_table(text: str) -> str | None:
     names = [token.name.lower() for token in tokens] + [""] * 6
     for index, word in enumerate(words):
         is_created = word == "table" and words[0] == "create"
-        if is_created or word in ("into", "update") or words[index - 1 : index + 1] == ["delete", "from"]:
+        is_loaded = index == 0 and is_copy_from(text)
+        if is_created or is_loaded or word in ("into", "update") or words[index - 1 : index + 1] == ["delete", "from"]:
             start = index + (4 if words[index + 1 : index + 4] == ["if", "not", "exists"] else 1)
             while names[start + 1] == ".":
                 start += 2

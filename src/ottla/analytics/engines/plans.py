@@ -1,4 +1,4 @@
-"""The plan of a statement. DuckDB 2 cannot serialize the scan of a source, so empty tables take their place."""
+"""The plan of a statement. DuckDB 2 cannot serialize the scan of a source or a frame, so empty tables replace them."""
 
 from collections.abc import Sequence
 from contextlib import suppress
@@ -7,9 +7,14 @@ from typing import Final, NamedTuple
 import duckdb
 import pyarrow as pa
 
-from ottla.analytics.database import execute_uninterrupted, literal
+from ottla.analytics.database import execute_uninterrupted, identifier, literal
 
 PLAN_ERROR: Final = '{"error":true'
+_FRAMES: Final = """
+    SELECT view_name FROM duckdb_views()
+    WHERE temporary AND (sql = '' OR contains(sql, '_scan() AS ')) AND NOT starts_with(view_name, '__ottla_')
+"""
+"""In DuckDB 1.5, the view of a DataFrame has no text."""
 
 
 class SourceView(NamedTuple):
@@ -35,7 +40,24 @@ def plan_without_sources(database: duckdb.DuckDBPyConnection, text: str, views: 
             database.from_arrow(pa.Table.from_batches([], view.schema)).create(table)
             database.execute(view.definition.replace(view.source, table))
         plan = serialized_plan(database, text)
+        if plan.startswith(PLAN_ERROR) and _replace_frames(database):
+            plan = serialized_plan(database, text)
     finally:
         with suppress(duckdb.TransactionException):
             execute_uninterrupted(database, "ROLLBACK")
     return None if plan.startswith(PLAN_ERROR) else plan
+
+
+def _replace_frames(database: duckdb.DuckDBPyConnection) -> bool:
+    """Put empty tables in the views of registered DataFrames, without reading them. Return True if there are any."""
+    try:
+        frames = [identifier(name) for (name,) in database.execute(_FRAMES).fetchall()]
+        for number, frame in enumerate(frames):
+            table = f"__ottla_frame_{number}"
+            database.execute(f"CREATE TEMPORARY TABLE {table} AS FROM temp.main.{frame} LIMIT 0")
+            database.execute(f"CREATE OR REPLACE TEMPORARY VIEW {frame} AS FROM {table}")
+    except duckdb.InterruptException:
+        raise
+    except duckdb.Error:
+        return False  # The error of a frame or of the first plan belongs to the statement that runs.
+    return bool(frames)

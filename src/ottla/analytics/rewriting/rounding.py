@@ -54,7 +54,7 @@ def decimal_casts(plan: str) -> dict[Cast, bool]:
 
 
 def may_round(text: str) -> bool:
-    """Judge by its words a statement that has no plan: one with a PIVOT, a DataFrame or a file that DuckDB reads."""
+    """Judge by its words a statement that has no plan: one with a PIVOT, or a file that DuckDB reads."""
     tokens = tokens_of(text)
     words = [token.word for token in tokens]
     data = text.encode()
