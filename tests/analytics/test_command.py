@@ -328,3 +328,10 @@ def test_the_gateway_serves_until_it_is_terminated(environment: dict[str, str], 
             assert "already in use" in query("--serve", "--port", str(client.info.port), code=1).err
             process.terminate()
             assert process.wait(60) == 0
+
+
+def test_a_statement_that_sorts_dates_as_text_has_a_warning(query: Query, ottla_bootstrap, make_ottla_topic) -> None:
+    topic = make_ottla_topic()
+    with Producer(ottla_bootstrap) as producer:
+        producer.send(topic, b'{"day": "17-03-2025"}')
+    assert query(f"SELECT max(day) FROM {topic}").err.startswith("warning: day is text")

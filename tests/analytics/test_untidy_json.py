@@ -3,14 +3,16 @@
 import json
 import math
 import statistics
+from contextlib import redirect_stdout
 from decimal import Decimal
+from unittest.mock import Mock
 
 import duckdb
 import pytest
 
-from ottla.analytics import connect, result
+from ottla.analytics import BadRecordError, connect, result
 from ottla.analytics.scans import table
-from ottla.cli.query.runner import _write_file
+from ottla.cli.query.runner import _print, _write_file
 from ottla.client.sync import Consumer, Producer
 
 STARS = [4.1, 4.4, 4.5, 5.0]
@@ -93,6 +95,12 @@ def test_a_product_that_overflows_is_a_double(db, load, factors):
     assert db.sql(f"SELECT typeof(x) FROM {topic}").fetchone() == ("DECIMAL(28,9)",)
     [(product,)] = db.sql(f"SELECT max({' * '.join('x' * factors)}) FROM {topic}").fetchall()
     assert product == pytest.approx(123456123.456789**factors)
+
+
+def test_numbers_with_exponents_are_fractions(db, load):
+    topic = load(['{"x": 2.5e20, "y": 1e0}', '{"x": 1, "y": 2e0}'])
+    assert db.sql(f"SELECT median(y) FROM {topic}").fetchall() == [(1.5,)]
+    assert db.sql(f"SELECT max(x * x) FROM {topic}").fetchall() == [(pytest.approx(6.25e40),)]
 
 
 def test_a_sum_that_overflows_is_a_double(db, load):
@@ -247,3 +255,49 @@ def test_a_copy_keeps_all_names(ottla_bootstrap, db, load, make_ottla_topic, tmp
     assert values_of(ottla_bootstrap, copy) == [row]
     _write_file(db.sql(f"FROM {topic}"), tmp_path / "out", "ndjson")
     assert json.loads((tmp_path / "out").read_text()).items() >= (row | {"__offset": 0, "__key": None}).items()
+
+
+def test_output_that_is_redirected_to_a_file_checks_any_number_of_records_first(db, late, tmp_path, monkeypatch):
+    monkeypatch.setattr(result, "LOOK_AHEAD_RECORDS", 0)
+    with (tmp_path / "out").open("w") as file, redirect_stdout(file):
+        _print(db.sql(f"SELECT amount FROM {late}"), "csv", Mock())
+    assert (tmp_path / "out").read_text().splitlines()[1 + LATE] == "10.5"
+
+
+def test_an_object_that_is_always_empty_is_a_map(ottla_bootstrap, db, load, make_ottla_topic):
+    rows = [{"a": {}, "l": [{}]}, {"a": None, "l": []}]
+    topic = load(rows)
+    found = db.sql(f"SELECT a, l, cardinality(a), a.x, a ->> 'x' FROM {topic}").fetchall()
+    assert found == [({}, [{}], 0, None, None), (None, [], None, None, None)]
+    copy = make_ottla_topic()
+    db.sql(f"FROM {topic}").to_topic(copy)
+    assert values_of(ottla_bootstrap, copy) == rows
+
+
+def test_a_value_that_is_not_an_object_fails_only_a_statement_that_uses_fields(ottla_bootstrap, db, load):
+    topic = load([{"a": 1}, "5", [1], {"a": 2}])
+    assert db.sql(f"SELECT count(*) FROM {topic}").fetchall() == [(4,)]
+    assert db.sql(f"SELECT count(_key), max(_offset) FROM {topic}").fetchall() == [(0, 3)]
+    with pytest.raises(BadRecordError, match=r"offset 1: .*declare the column _value with types= as JSON"):
+        db.sql(f"SELECT sum(a) FROM {topic}").fetchall()
+    with connect(ottla_bootstrap, types={topic: {"_value": "JSON"}}) as declared:
+        assert declared.sql(f"SELECT count(*), sum(_value.a::INT) FROM {topic}").fetchall() == [(4, 3)]
+    with connect(ottla_bootstrap, bad_records="skip") as skipping:
+        assert skipping.sql(f"SELECT count(*) FROM {topic}").fetchall() == [(2,)]
+    with pytest.raises(BadRecordError, match="not valid JSON"):
+        db.sql(f"SELECT count(*) FROM {load([{'a': 1}] * 20 + ['{'])}").fetchall()
+
+
+def test_an_object_with_hundreds_of_names_is_a_map_where_a_statement_needs_one(db, load, tmp_path):
+    rows = [{"n": n, "stock": {f"item{n}": n + 0.5, "all": 1}} for n in range(250)]
+    topic = load(rows)
+    (tmp_path / "rows.json").write_text("\n".join(map(json.dumps, rows)))
+    for query in (
+        "SELECT n, cardinality(stock), map_keys(stock), list_sum(map_values(stock)) FROM T ORDER BY n",
+        "SELECT sum(stock['item' || n]), count(stock['none']) FROM T",
+        "SELECT count(stock.none), sum(stock.item7) FROM T",
+    ):
+        with duckdb.connect() as oracle:
+            expected = oracle.sql(query.replace("FROM T", f"FROM '{tmp_path}/rows.json'")).fetchall()
+        assert db.sql(query.replace("FROM T", f"FROM {topic}")).fetchall() == expected
+        assert len(db.sql(f"SELECT stock.* FROM {topic}").columns) == 251

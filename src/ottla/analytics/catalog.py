@@ -7,6 +7,7 @@ directly or through a view or macro, and not if a table, an alias or a common ta
 import re
 from collections import Counter
 from collections.abc import Iterator, Sequence
+from copy import copy
 from difflib import get_close_matches
 from typing import Final
 
@@ -17,6 +18,7 @@ from ottla.analytics.database import identifier
 from ottla.analytics.engines.interface import Engine
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.rewriting.fractions import batch_as
+from ottla.analytics.rewriting.text_order import remedy
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.latest import changes_schema, latest_query
 from ottla.analytics.scans.metadata import METADATA
@@ -33,6 +35,7 @@ _MISSING_COLUMN: Final = re.compile(
     "|Column .* (not found|does not exist)|because it is not a struct"
 )
 _WRONG_TYPE: Final = re.compile("No function matches|Cannot (compare|extract|mix)")
+_NOT_TEXT: Final = re.compile("(?s)(No function matches|Cannot (compare|mix)).*VARCHAR|(date|timestamp) field")
 _UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
 
 
@@ -119,6 +122,7 @@ class Catalog:
                 if table.look_at_all(statement.execution):
                     table.widenings += 1
                     is_widened = True
+        is_widened = is_widened or self._read_as_maps()
         if is_widened:
             statement.adapt_spelling(again=True)
         return is_widened
@@ -149,6 +153,18 @@ class Catalog:
                 view.release()
         self._views.clear()
 
+    def _read_as_maps(self) -> bool:
+        """Give only this statement maps for the structs of very many fields that it names. Return True if any are."""
+        has_maps = False
+        for topic, table in self.statement.tables.items():
+            decoder = table.decoder.with_maps(self.words())
+            if decoder is not table.decoder:
+                self._previous[topic] = copy(table)
+                table.decoder = decoder
+                table.widenings += 1
+                has_maps = True
+        return has_maps
+
     def _binds(self, text: str) -> bool:
         try:
             return not self.engine.bind(text, self.statement.parameters).why_unknown
@@ -158,6 +174,9 @@ class Catalog:
     def _type_advice(self, error: duckdb.Error) -> str | None:
         if not isinstance(error, duckdb.BinderException | duckdb.ConversionException):
             return None
+        for text in self.statement.unsorted_texts():
+            if text.name.lower() in self.statement.words and _NOT_TEXT.search(str(error)):
+                return f"The field {text.name} is text: {remedy(text)}."
         for topic, table in self.statement.tables.items():
             named = [name for name in table.decoder.mixed_fields() if name.lower() in self.statement.words]
             if named and not _MISSING_COLUMN.search(str(error)):
@@ -222,8 +241,12 @@ class TopicView:
             decoder = self._catalog.table(self._topic).decoder
             if self._catalog.statement.adapt_spelling():
                 raise OutdatedViewError(self._name)
-        with_doubles = decoder.schema_with_doubles(latest=self._latest)
-        return self._catalog.statement.presented(self._exact_schema(), with_doubles)
+        statement = self._catalog.statement
+        schema = statement.presented(self._exact_schema(), decoder.schema_with_doubles(latest=self._latest))
+        if statement.marked_text is None:
+            return schema
+        marked = {field.name: field for field in decoder.schema_with_json(statement.marked_text, latest=self._latest)}
+        return pa.schema(marked.get(field.name, field) for field in schema)
 
     def estimated_rows(self) -> int:
         with self.execution.recording_failure():

@@ -22,6 +22,7 @@ from ottla.analytics.headers import with_lookups
 from ottla.analytics.parameters import python_value
 from ottla.analytics.result import Result
 from ottla.analytics.rewriting.fractions import defines_in
+from ottla.analytics.rewriting.text_order import order_warnings
 from ottla.analytics.scans.execution import Execution, Progress
 from ottla.analytics.session import Session
 from ottla.analytics.settings import ClientSettings, TableSettings
@@ -118,7 +119,7 @@ class Connection:
         self._clients = clients
         self._session = session
         self.warn: Callable[[str], None] = logging.getLogger("ottla.analytics").warning
-        """Gets the warnings of a write. By default they are logged."""
+        """Gets the warnings of statements and writes. By default they are logged."""
         self.reads_doubles = False
         """Whether the tables of later statements have doubles for the fractions without a schema."""
         self._writing = Execution(session.cluster)
@@ -230,18 +231,21 @@ class Connection:
 
     def _start(self, parsed: Parsed, parameters: Values, skipped: Mapping[str, int]) -> Result:
         statement = self._statement(parsed.text, parameters)
+        warnings: list[str] = []
 
         def start() -> list[Column]:
             self._declare_topics(statement)
             if parsed.type == StatementType.CREATE:
                 statement.outlives_session = defines_in(statement.text, attached_files(self.database))
-            if parsed.type == StatementType.SELECT:
-                signature = self._session.bind(statement)
-                if not signature.writes and not may_write_files(parsed):
-                    return signature.columns
+            signature = self._session.bind(statement) if parsed.type == StatementType.SELECT else None
+            warnings[:] = order_warnings(self._session.engine, statement, self._session.catalog.words())
+            if signature is not None and not signature.writes and not may_write_files(parsed):
+                return signature.columns
             return self._execute(statement)
 
         columns = self._session.run(statement, start)
+        for warning in warnings:
+            self.warn(warning)
         return Result(self._session, statement, columns=columns, skipped=skipped, write=self.write)
 
     def _describe(self, statement: Statement) -> list[Column]:
@@ -260,7 +264,8 @@ class Connection:
         statement.stored_rows = output.store()
         if with_doubles is not None:
             is_unknown = statement.has_fractions and not with_doubles
-            session.user_tables.remember(earlier_tables, None if is_unknown else with_doubles, statement.field_names())
+            columns = None if is_unknown else with_doubles
+            session.user_tables.remember(earlier_tables, columns, statement.field_names(), statement.unsorted_texts())
         statement.execution.is_repeatable = False
         statement.verify()
         return output.columns

@@ -9,6 +9,7 @@ import duckdb
 import pyarrow as pa
 
 from ottla.analytics.database import Column, Parameters, words_of
+from ottla.analytics.decoding.notations import UnsortedText
 from ottla.analytics.engines.interface import Handle
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.rewriting.fractions import with_conversions, without_conversions
@@ -46,6 +47,8 @@ class Statement:
         """Whether it seems to name a topic, a CSV file or a table that was created from them."""
         self.checked_widenings: int | None = None
         """The widenings of its tables when it was last checked for casts that round."""
+        self.marked_text: UnsortedText | None = None
+        """The field that its tables have as JSON, while ``text_order`` plans it."""
         self.user_tables: Sequence[UserTable] = ()
         self._is_interrupted = False
         self._hidden_names: set[tuple[str, str]] = set()
@@ -69,6 +72,10 @@ class Statement:
 
     def field_names(self) -> FieldNames:
         return FieldNames.of_all(self._names_by_table())
+
+    def unsorted_texts(self) -> list[UnsortedText]:
+        of_topics = [text for table in self.tables.values() for text in table.decoder.unsorted_texts]
+        return list(dict.fromkeys(of_topics + [text for table in self.user_tables for text in table.unsorted_texts]))
 
     def use(self, tables: Sequence[UserTable]) -> None:
         """Record the tables of the user that it may read."""

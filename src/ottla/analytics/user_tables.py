@@ -14,6 +14,7 @@ import duckdb
 from msgspec import Struct
 
 from ottla.analytics.database import Column, execute_uninterrupted, identifier, literal
+from ottla.analytics.decoding.notations import UnsortedText
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.rewriting.tokens import tokens_of
@@ -36,6 +37,7 @@ class _Fraction(NamedTuple):
 class _Origin(NamedTuple):
     fractions: Mapping[str, _Fraction]
     field_names: FieldNames
+    unsorted_texts: Sequence[UnsortedText]
 
 
 class UserTable(Struct, frozen=True, kw_only=True):
@@ -46,6 +48,7 @@ class UserTable(Struct, frozen=True, kw_only=True):
     name: str
     fractions: Mapping[str, _Fraction]
     field_names: FieldNames
+    unsorted_texts: Sequence[UnsortedText]
 
     @property
     def qualified(self) -> str:
@@ -69,13 +72,23 @@ class UserTables:
                 place = f"{identifier(database)}.{identifier(schema)}"
                 types = self._types(f"{place}.{identifier(name)}")
                 fractions = {key: old for key, old in origin.fractions.items() if types.get(key) == old.exact}
-                tables.append(UserTable(schema=place, name=name, fractions=fractions, field_names=origin.field_names))
+                texts = [text for text in origin.unsorted_texts if "VARCHAR" in types.get(text.name, "")]
+                table = UserTable(
+                    schema=place, name=name, fractions=fractions, field_names=origin.field_names, unsorted_texts=texts
+                )
+                tables.append(table)
         return tables
 
     def ids(self) -> set[int]:
         return {row[0] for row in self._list()}
 
-    def remember(self, earlier: Collection[int], with_doubles: Sequence[Column] | None, names: FieldNames) -> None:
+    def remember(
+        self,
+        earlier: Collection[int],
+        with_doubles: Sequence[Column] | None,
+        names: FieldNames,
+        texts: Sequence[UnsortedText],
+    ) -> None:
         """Record the table that is not among the ``earlier`` ids.
 
         ``with_doubles`` are the columns of its query with doubles. If None, all wide decimals count as inferred.
@@ -95,7 +108,7 @@ class UserTables:
                 if "DECIMAL(" in exact and exact != other
             }
             label = f"from topics ({len(self._origins) + 1})"
-            self._origins[label] = _Origin(fractions, names)
+            self._origins[label] = _Origin(fractions, names, texts)
             self._database.execute(f"COMMENT ON TABLE {table} IS {literal(label)}")
 
     @contextmanager

@@ -143,6 +143,20 @@ def test_a_bad_record_is_an_error_or_a_warning(client, serve, ottla_bootstrap, m
     assert warnings == [f"bad records skipped in topic {topic}: 1"]
 
 
+def test_dates_that_are_sorted_as_text_have_a_warning_and_a_remedy(served, ottla_bootstrap, make_ottla_topic):
+    topic = make_ottla_topic()
+    with Producer(ottla_bootstrap) as producer:
+        producer.send(topic, b'{"day": "17-03-2025"}')
+        producer.send(topic, b'{"day": "02-04-2025"}')
+    warnings = []
+    with served.connect() as client:
+        client.add_notice_handler(lambda notice: warnings.append(notice.message_primary))
+        assert client.execute(f"SELECT max(day) FROM {topic}").fetchall() == [("17-03-2025",)]
+        assert client.execute(f"SELECT max(strptime(day, '%d-%m-%Y')) FROM {topic}").fetchone()[0].month == 4
+    [warning] = warnings
+    assert warning.endswith("convert it with strptime(day, '%d-%m-%Y')")
+
+
 def test_an_unreadable_topic_does_not_hide_the_others(served, orders, sampled, ottla_bootstrap, make_ottla_topic):
     unreadable = make_ottla_topic()
     with Producer(ottla_bootstrap) as producer:

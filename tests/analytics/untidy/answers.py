@@ -92,7 +92,8 @@ def is_same(value: Any, expected: Any, kind: DuckDBPyType) -> bool:
     if isinstance(expected, datetime):
         return isinstance(value, datetime) and _instant(value) == _instant(expected)
     if kind.id in ("uuid", "time"):
-        return bool(value == str(expected))  # Programs that were written for 0.4.0 expect these as text.
+        # Programs that were written for 0.4.0 expect these as text. Their order is compared like any other.
+        return bool(value == str(expected))
     return bool(value == expected)
 
 

@@ -53,6 +53,7 @@ BY_TYPE = {
     "json": OF_JSON,
     "boolean": ("SELECT count(*) FILTER (<x>), count(*) FILTER (NOT <x>), bool_and(<x>) FROM <rows>",),
     "time": ("SELECT min(<x>), count(*) FILTER (<x> < '12:00:00') FROM <rows>",),
+    "uuid": ("SELECT min(<x>), max(<x>) FROM <rows>", "SELECT id FROM <rows> ORDER BY <x>, id"),
     "list": ("SELECT id, len(<x>) FROM <rows> ORDER BY ALL",),
 }
 OF_ANYTHING = ("SELECT count(*) FILTER (<x> IS NULL), count(*) FROM <rows>",)

@@ -70,8 +70,17 @@ def _struct_array(values: Sequence[Any], column: DataType, reject: Reject, path:
             if names := unknown.intersection(row):
                 reject(index, f"field {prefix}{min(names)} is not among the columns")
     if not children:
-        return pa.array([None if value is None else "{}" for value in values], to_arrow(column))
+        return _empty_objects(values, column)
     return pa.StructArray.from_arrays(children, fields=list(to_arrow(column)), mask=mask)
+
+
+def _empty_objects(values: Sequence[Any], column: DataType) -> pa.Array:
+    arrow = to_arrow(column)
+    if not pa.types.is_map(arrow):
+        return pa.array([None if value is None else "{}" for value in values], arrow)
+    offsets = pa.array([0] * (len(values) + 1), pa.int32())
+    keys = pa.array([], arrow.key_type)
+    return pa.MapArray.from_arrays(offsets, keys, pa.array([], arrow.item_type), mask=_null_mask(values))
 
 
 def _list_array(values: Sequence[Any], column: DataType, reject: Reject, path: str) -> pa.Array:

@@ -81,6 +81,8 @@ def to_arrow(column: DataType) -> pa.DataType:
         case "struct" if column.fields:
             names = sql_names([field.name for field in column.fields])
             return pa.struct(zip(names, map(to_arrow, column.children), strict=True))
+        case "struct" if column.open:
+            return pa.map_(pa.string(), pa.json_())  # As in DuckDB, which has no struct without fields.
         case "struct" | "any":
             return pa.json_()
     return arrow_type(column)

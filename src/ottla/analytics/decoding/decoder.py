@@ -6,6 +6,7 @@ The whole of every value is checked, whichever of its columns a statement select
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
+from types import NoneType
 from typing import Any, Final
 
 import msgspec
@@ -17,7 +18,9 @@ from msgspec.structs import replace
 from ottla.analytics.decoding import changes
 from ottla.analytics.decoding.columns import KEY, MIXED, VALUE, declared_type, to_arrow, value_columns, with_doubles
 from ottla.analytics.decoding.encodings import BINARY, TEXT
+from ottla.analytics.decoding.inference import with_maps
 from ottla.analytics.decoding.json_rows import JsonRows
+from ottla.analytics.decoding.notations import UnsortedText, unsorted_texts, with_type_for
 from ottla.analytics.decoding.parts import PartDecoder, Reading, Widening
 from ottla.analytics.decoding.records import Records, Serialized
 from ottla.analytics.decoding.subjects import Subjects
@@ -36,6 +39,7 @@ _INFERRED_RECORDS: Final = 1000
 _PART_ERRORS: Final = (AnalyticsError, RegistryClientError)
 _SELECTING_WORDS: Final = frozenset(("exclude", "except", "columns", "natural"))
 """With these, a statement can use a column that it does not name, without using all."""
+_NOT_AN_OBJECT: Final = "; to read values of any type, declare the column _value with types= as JSON"
 _canonical_json: Final = msgspec.json.Encoder(order="sorted", decimal_format="number").encode
 
 
@@ -149,6 +153,24 @@ class TopicDecoder:
         """Return the names of the fields that are JSON, because their values have several types."""
         return [field.name for part in self._value.type.walk() for field in part.fields if field.type == MIXED]
 
+    @cached_property
+    def unsorted_texts(self) -> list[UnsortedText]:
+        return unsorted_texts(self._value.type)
+
+    def schema_with_json(self, text: UnsortedText, *, latest: bool) -> pa.Schema:
+        """Return ``schema`` or ``latest_schema`` with JSON in place of one of ``unsorted_texts``."""
+        row = self._row if latest else None
+        return _schema(self._key.type, with_type_for(row or self._value.type, text, MIXED))
+
+    def with_maps(self, names: Collection[str]) -> "TopicDecoder":
+        """Return the decoder that has maps for the objects with very many fields that ``names`` has in lower case."""
+        found = with_maps(self._value.found, names) if self.is_schemaless else self._value.found
+        return (
+            self
+            if found == self._value.found
+            else self._with(self._key, replace(self._value, found=found), self.key_error)
+        )
+
     def schema_with_doubles(self, *, latest: bool) -> pa.Schema:
         """Return ``schema`` or ``latest_schema`` with doubles in place of the decimals that were inferred."""
         row = self._row if latest else None
@@ -191,14 +213,16 @@ class TopicDecoder:
         on_bad: Callable[[BadRecordError], None],
         *,
         latest: bool = False,
+        counts_any_json: bool = False,
     ) -> Decoded:
         """Return some columns of ``schema``, or of ``latest_schema``. A tombstone has nulls in those of the value.
 
         A value that is blank, and not valid in its format, has no row, like a blank line of a file.
+        With ``counts_any_json``, a value that is not an object among objects is bad only if ``columns`` has a field.
         ``on_bad`` gets each record that does not fit, in order, and may raise. Raises ``WiderColumnsError``.
         """
         if self._successor is not None:
-            return self._successor.decode(batches, columns, on_bad, latest=latest)
+            return self._successor.decode(batches, columns, on_bad, latest=latest, counts_any_json=counts_any_json)
         records = Records(batches)
         faults: dict[int, str] = {}
         outcome = self._read(records, columns, faults, latest=latest)
@@ -206,10 +230,12 @@ class TopicDecoder:
             wider = self.widened(batches)
             if wider.schema == self.schema and wider.latest_schema == self.latest_schema:
                 self._successor = wider
-                return wider.decode(batches, columns, on_bad, latest=latest)
+                return wider.decode(batches, columns, on_bad, latest=latest, counts_any_json=counts_any_json)
             error = WiderColumnsError(*records.position(outcome.index), outcome.reason)
             error.decoder = wider
             raise error
+        if counts_any_json and all(name == KEY for name in columns):
+            faults = {index: reason for index, reason in faults.items() if not reason.endswith(_NOT_AN_OBJECT)}
         for index in sorted(faults):
             if not _is_blank(records.values.data[index]):
                 on_bad(BadRecordError(*records.position(index), faults[index]))
@@ -250,6 +276,10 @@ class TopicDecoder:
             return reading
         faults.update(reading.faults)
         values = reading.values
+        if self.is_schemaless and self._value.type.kind == "struct" and row is None:
+            for index, reason in reading.faults.items():
+                if type(values[index]) not in (dict, NoneType):
+                    faults[index] = reason + _NOT_AN_OBJECT
         arrays = _columns(reading.array, self._value.type)
         if row is None:
             return Decoded(columns=arrays, count=records.count, deleted=_nulls(values) if latest else None)

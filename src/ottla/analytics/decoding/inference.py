@@ -31,6 +31,7 @@ from ottla.analytics.decoding.columns import (
     decimal_of,
     whole_digits,
 )
+from ottla.analytics.decoding.notations import text_type
 from ottla.analytics.decoding.scalars import is_double, scalar_converter
 from ottla.analytics.decoding.times import to_moment
 from ottla.formats.detection.json_types import JsonKind, kind_of, usual_kind
@@ -39,12 +40,15 @@ from ottla.formats.types.model import DataType, Field, Kind, array_of, map_of
 
 FIELDS_MAX: Final = 1000
 """Objects with more distinct names are maps."""
+_MAP_FIELDS_MIN: Final = 200
+"""From this many on, DuckDB reads them as maps if their values have one type."""
 _DEPTH_MAX: Final = 20
 """Deeper containers are JSON."""
 PLACES_MAX: Final = 9
 """Numbers with more places are mostly results of floating-point arithmetic. As decimals, their products overflow."""
 _SCALE_MAX: Final = 28
 """One number with more places must not take the digits that all others need before the point."""
+_WITH_POINT: Final = Decimal("0.0")
 _NARROWEST: Final[Mapping[JsonKind, DataType]] = {
     "boolean": DataType("boolean"),
     "number": DataType("int64", name=INFERRED),
@@ -69,7 +73,6 @@ _TEMPORAL: Final = (
 )
 _EXAMPLES: Final[Mapping[DataType, list[Any]]] = {
     UNKNOWN: [],
-    STRING: [""],
     _NARROWEST["boolean"]: [True],
     _NARROWEST["number"]: [0],
     DataType("float64", name=INFERRED): [Decimal("0.30000000000000004")],
@@ -120,6 +123,20 @@ def widen(
     return _widen(column, values, _Place(schema, uniform))
 
 
+def with_maps(row: DataType, names: Collection[str]) -> DataType:
+    """Return a type with maps for the structs that DuckDB reads as maps, if ``names`` has them in lower case."""
+
+    def changed(column: DataType, name: str | None) -> DataType:
+        if name in names and len(column.fields) >= _MAP_FIELDS_MIN:
+            items = widen(UNKNOWN, [[item for child in dict.fromkeys(column.children) for item in _examples(child)]])
+            if items.item != MIXED:
+                return map_of(STRING, items.item)
+        fields = tuple(replace(field, type=changed(field.type, field.name.lower())) for field in column.fields)
+        return replace(column, fields=fields, items=column.items and changed(column.items, name))
+
+    return changed(row, None)
+
+
 def _widen(column: DataType, values: Sequence[Any], place: _Place) -> DataType:
     values = [value for value in values if value is not None]
     if not values or column.name == DECLARED:
@@ -149,7 +166,7 @@ def _narrowest(values: Sequence[Any], place: _Place) -> DataType:
         return MIXED
     if column == STRING:
         texts = [value for value in values if type(value) is str]
-        return next((temporal for temporal in _TEMPORAL if _holds(temporal, texts)), STRING)
+        return next((temporal for temporal in _TEMPORAL if _holds(temporal, texts)), None) or text_type(texts)
     return column
 
 
@@ -192,12 +209,14 @@ def _widen_number(column: DataType, numbers: Sequence[Any], place: _Place) -> Da
 def _widen_inferred_number(column: DataType, numbers: Sequence[Any]) -> DataType:
     finite = [number for number in numbers if type(number) is not float]
     has_nan = len(finite) < len(numbers)
-    # A field with 17.00 is a decimal, although an integer holds that value.
-    needs_point = column.kind == "int64" and Decimal in map(type, numbers)
+    # A field with 17.00 or 1e20 has places, although an integer holds that value. So it follows the rules of fractions.
+    needs_point = column.kind != "float64" and not column.scale and Decimal in map(type, numbers)
     if not needs_point and (column.kind == "float64" or not has_nan) and _holds(column, finite):
         return column
-    decimal = _wider_decimal(column, finite)
+    decimal = _wider_decimal(column, [*finite, _WITH_POINT] if needs_point else finite)
     fits_decimal = not has_nan and _holds(decimal, finite)
+    if needs_point and not decimal.scale and all(map(is_double, finite)) and column.kind == "int64":
+        return DataType("float64", name=INFERRED)  # 38 digits leave no room for a place.
     if column.name == INFERRED and column.kind != "float64":
         if fits_decimal and (decimal.scale or 0) <= PLACES_MAX:
             return replace(decimal, name=INFERRED)
@@ -229,7 +248,7 @@ def _widen_temporal(column: DataType, texts: Sequence[str]) -> DataType:
                 if to_moment(column.kind, text).nanoseconds % 1000:
                     column = replace(column, unit="ns")
                     break
-    return STRING if column.name == INFERRED and not _holds(column, texts) else column
+    return text_type(texts) if column.name == INFERRED and not _holds(column, texts) else column
 
 
 def _widen_map(column: DataType, maps: Sequence[Any], place: _Place) -> DataType:
@@ -262,7 +281,9 @@ def _examples(column: DataType) -> list[Any]:
         return [{}, *({field.name: value} for field in column.fields for value in _examples(field.type))]
     if column.kind == "array":
         return [_examples(column.item)]
+    if column.kind == "string":
+        return [""]
     if column.kind == "decimal":
         whole = "9" * whole_digits(column) if whole_digits(column) > BIGINT_DIGITS else "0"
-        return [Decimal(f"{whole}.{'1' * (column.scale or 0)}")]
+        return [Decimal(f"{whole}.{'1' * column.scale}") if column.scale else int(whole)]
     return _EXAMPLES.get(column, [0, ""])

@@ -57,10 +57,13 @@ class Topics:
         return _fields(self._idle_connection().describe(*self._translated(text, arguments)))
 
     def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
+        warnings: list[str] = []
+        self._connection.warn = warnings.append
         result = self._idle_connection().sql(*self._translated(text, arguments))
         _fields(result.columns)  # Refuse an unsupported type before reading.
         batches = result.batches()  # This can widen the columns.
-        self._streaming = Rows(_fields(result.columns), batches, new_warnings=_Skipped(result), close=result.close)
+        new_warnings = _Warnings(result, warnings)
+        self._streaming = Rows(_fields(result.columns), batches, new_warnings=new_warnings, close=result.close)
         return self._streaming
 
     def interrupt(self) -> None:
@@ -97,17 +100,19 @@ class Topics:
         return self._connection
 
 
-class _Skipped:
-    """Reports each skipped record once, also if the result is fetched in parts."""
+class _Warnings:
+    """Reports each warning of a statement and each skipped record once, also if the result is fetched in parts."""
 
-    def __init__(self, result: Result) -> None:
+    def __init__(self, result: Result, warnings: Sequence[str]) -> None:
         self._result = result
+        self._unreported = warnings
         self._reported: Counter[str] = Counter()
 
     def __call__(self) -> list[str]:
         new = Counter(self._result.skipped) - self._reported
         self._reported += new
-        return [f"bad records skipped in topic {topic}: {count}" for topic, count in new.items()]
+        warnings, self._unreported = self._unreported, ()
+        return [*warnings, *(f"bad records skipped in topic {topic}: {count}" for topic, count in new.items())]
 
 
 def _with_casts(text: str, arguments: Sequence[Argument]) -> tuple[str, dict[str, object]]:

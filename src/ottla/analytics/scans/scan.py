@@ -8,7 +8,7 @@ from typing import Final
 import pyarrow as pa
 import pyarrow.compute as pc
 
-from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.decoding import Decoded, WiderColumnsError
 from ottla.analytics.decoding.columns import KEY
 from ottla.analytics.errors import BadRecordError, CompactedError, IncompleteHistoryError
 from ottla.analytics.scans import latest
@@ -139,7 +139,7 @@ class Scan:
         # In a ``latest`` view, the tombstone of an erasure deletes the row, like any other.
         selected = None if self._changes else without_erasures(chunk)
         if self._condition is None and selected is None and self._decoded_names() == self._schema.names:
-            decoded = self._decoder.decode(chunk, self._schema.names, self._on_bad, latest=self._changes)
+            decoded = self._decode(chunk, self._schema.names, self._on_bad)
             return pa.RecordBatch.from_pydict(decoded.columns, self._schema)
         metadata = positions_of(chunk)
         if self._condition is not None:
@@ -148,7 +148,7 @@ class Scan:
         if selected is not None and not selected.true_count:
             return None
         on_bad = self._bad_record_handler(metadata if selected is None else metadata.filter(selected))
-        decoded = self._decoder.decode(chunk, self._decoded_names(), on_bad, latest=self._changes)
+        decoded = self._decode(chunk, self._decoded_names(), on_bad)
         if HEADERS.name in self._schema.names:
             metadata = metadata.append_column(HEADERS, headers_of(chunk))
         if decoded.kept is not None:
@@ -161,6 +161,11 @@ class Scan:
                 on_bad(BadRecordError(self._table.snapshot.topic, partition, offset, latest.NO_KEY))
         rows = pa.RecordBatch.from_arrays([columns[name] for name in self._schema.names], schema=self._schema)
         return rows if selected is None else rows.filter(selected)
+
+    def _decode(self, chunk: Sequence[RecordBatch], names: Sequence[str], on_bad: OnBad) -> Decoded:
+        # Skipping drops the same rows whichever columns a statement selects.
+        counts_any_json = not self._settings.skip_bad_records
+        return self._decoder.decode(chunk, names, on_bad, latest=self._changes, counts_any_json=counts_any_json)
 
     def _decoded_names(self) -> list[str]:
         schema = self._decoder.latest_schema if self._changes else self._decoder.schema

@@ -12,10 +12,18 @@ PAUSE_SECONDS_MAX: Final = 0.05
 
 
 def stdout_is_pipe() -> bool:
+    return stat.S_ISFIFO(_stdout_mode())
+
+
+def stdout_is_file() -> bool:
+    return stat.S_ISREG(_stdout_mode())
+
+
+def _stdout_mode() -> int:
     try:
-        return stat.S_ISFIFO(os.fstat(sys.stdout.fileno()).st_mode)
+        return os.fstat(sys.stdout.fileno()).st_mode
     except io.UnsupportedOperation:
-        return False
+        return 0
 
 
 def check_reader() -> None:

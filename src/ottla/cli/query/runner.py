@@ -17,7 +17,7 @@ from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.watchdog import MemoryCeiling
 from ottla.cli.calls.schemas import failure_of
 from ottla.cli.options import Failure
-from ottla.cli.output.pipe import stdout_is_pipe
+from ottla.cli.output.pipe import stdout_is_file, stdout_is_pipe
 from ottla.cli.output.printing import count_text, emit, say
 from ottla.cli.query.options import QueryOptions
 from ottla.cli.query.output import encoded, print_table, replacing, rows_of, with_readable_headers, write_parquet
@@ -87,6 +87,8 @@ class Runner:
         options = self._options
         has_target = options.to_file is not None or options.to_topic is not None
         prints = not (has_target and is_last)
+        warnings: list[str] = []
+        self.connection.warn = warnings.append
         with Watch(self.connection, prints=prints) as watch, self.connection.sql(text) as result:
             if prints:
                 _print(result, "table" if has_target else options.output, watch)
@@ -96,13 +98,13 @@ class Runner:
                 _write_file(result, Path(options.to_file), options.output)
             elif options.to_topic is not None:
                 self._write_topic(result, options.to_topic, watch)
+        for warning in warnings:
+            say(f"warning: {advice.for_command_line(warning)}")
         for topic, count in result.skipped.items():
             say(f"warning: skipped {count_text(count, 'bad record')} of {topic}")
 
     def _write_topic(self, result: Result, topic: str, watch: Watch) -> None:
         options = self._options
-        warnings: list[str] = []
-        self.connection.warn = warnings.append
         count = result.to_topic(
             topic,
             format=options.value_format,
@@ -114,8 +116,6 @@ class Runner:
         )
         watch.hide_progress()
         say(f"wrote {count_text(count, 'record')} to {topic}")
-        for warning in warnings:
-            say(f"warning: {advice.for_command_line(warning)}")
 
 
 @contextmanager
@@ -152,7 +152,8 @@ def _fix_of(error: Exception) -> str | None:
 def _print(result: Result, output: str, watch: Watch) -> None:
     if not result.columns:
         return
-    names, pages = rows_of(result, output)
+    # A file is read only when it is complete, so its rows can wait for the columns of all records.
+    names, pages = rows_of(result, output, complete=stdout_is_file())
     if sys.stdout.isatty() or stdout_is_pipe():
         # The rows may reach the terminal that shows the bar.
         watch.hide_progress()
