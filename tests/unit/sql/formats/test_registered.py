@@ -134,7 +134,6 @@ CAT = {"type": "record", "name": "zoo.Cat", "fields": [{"name": "lives", "type":
         ("DOUBLE", "float", 0.5, 0.5),
         ("STRING", "double", 1e20, "1.0E20"),
         ("STRING", {"type": "enum", "name": "E", "symbols": ["on"]}, "on", "on"),
-        ("STRING", {"type": "string", "logicalType": "uuid"}, "not checked", "not checked"),
         ("BYTES", {"type": "fixed", "name": "F", "size": 1}, b"x", b"x"),
         ("BIGINT", MICROS, -1500, -1500),
         ("TIMESTAMP", MICROS, -1500, -2),
@@ -149,6 +148,16 @@ CAT = {"type": "record", "name": "zoo.Cat", "fields": [{"name": "lives", "type":
 )
 def test_an_avro_field_may_differ_from_its_column(data_type: str, field_type: Any, value: Any, column: Any) -> None:
     assert read_avro(data_type, field_type, value) == column
+
+
+def test_an_avro_uuid_is_read_as_the_string_that_it_is() -> None:
+    schema = {
+        "type": "record",
+        "name": "R",
+        "fields": [{"name": "v", "type": {"type": "string", "logicalType": "uuid"}}],
+    }
+    record = frame(7, b"\x0eno UUID")  # fastavro refuses to write it since 1.15.
+    assert serde_of("AVRO", "v STRING", ("AVRO", schema)).deserialize(record)[0] == "no UUID"
 
 
 def test_json_schema_tells_base64_decimals_and_the_branches_of_unions() -> None:
