@@ -7,7 +7,6 @@ reads the batch; a property test holds the two equal.
 Flat objects need no parser: ``json_scan`` finds their values, and Arrow converts the text.
 """
 
-import sys
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from decimal import Decimal
@@ -97,7 +96,7 @@ class JsonRows:
 def _can_scan(struct: DataType) -> bool:
     """Return True if ``read_flat`` reads a struct, and is faster than a parser."""
     is_flat = all(column.kind in _SCANNED and column.unit != "ns" for column in struct.children)
-    return is_flat and json_scan.COMPILED and sys.byteorder == "little"
+    return is_flat and json_scan.COMPILED
 
 
 def read_flat(values: pa.Array, struct: DataType, selected: Collection[str]) -> dict[str, pa.Array]:
@@ -111,7 +110,7 @@ def read_flat(values: pa.Array, struct: DataType, selected: Collection[str]) -> 
     _, ends, data = values.cast(pa.string()).buffers()  # The cast checks UTF-8.
     names = [msgspec.json.encode(field.name) for field in struct.fields]
     kinds = b"".join(_SCANNED[column.kind] for column in struct.children)
-    scanned = json_scan.scan_objects(data.to_pybytes(), ends[: 4 * (count + 1)].to_pybytes(), names, kinds)
+    scanned = json_scan.scan_objects(data.to_pybytes(), memoryview(ends[: 4 * (count + 1)]).cast("i"), names, kinds)
     if scanned is None:
         raise ValueError("a record needs a parser")
     cuts, indexes = map(pa.py_buffer, scanned)

@@ -3,15 +3,16 @@
 cimport cython
 
 @cython.locals(
-    count=Py_ssize_t, cuts=bytearray, pieces=bytearray, piece=Py_ssize_t, row=Py_ssize_t, position=Py_ssize_t,
+    count=Py_ssize_t, cuts="int[::1]", pieces="int[::1]", piece=Py_ssize_t, row=Py_ssize_t, position=Py_ssize_t,
     end=Py_ssize_t, separator=cython.int, field=Py_ssize_t, start=Py_ssize_t, quote=Py_ssize_t)
-cpdef tuple scan_objects(bytes data, bytes ends, list names, bytes kinds)
+cpdef tuple scan_objects(bytes data, const int[::1] ends, list names, bytes kinds)
 
 cdef Py_ssize_t _name(bytes data, Py_ssize_t position, Py_ssize_t end, bytes name) except -2
 
 cdef Py_ssize_t _mark(bytes data, Py_ssize_t position, Py_ssize_t end, int mark) except -2
 
-@cython.locals(index=Py_ssize_t)
+cdef bint _is_at(bytes data, Py_ssize_t position, Py_ssize_t end, int byte) except -1
+
 cdef Py_ssize_t _word(bytes data, Py_ssize_t position, Py_ssize_t end, bytes word) except -2
 
 @cython.locals(start=Py_ssize_t)
@@ -22,9 +23,3 @@ cdef Py_ssize_t _string(bytes data, Py_ssize_t position, Py_ssize_t end) except 
 
 @cython.locals(start=Py_ssize_t)
 cdef Py_ssize_t _digits(bytes data, Py_ssize_t position, Py_ssize_t end) except -2
-
-@cython.locals(number=Py_ssize_t, place=Py_ssize_t, byte="unsigned char")
-cdef Py_ssize_t _load(bytes numbers, Py_ssize_t index) except? -2
-
-@cython.locals(place=Py_ssize_t)
-cdef int _store(bytearray numbers, Py_ssize_t index, Py_ssize_t number) except -1

@@ -100,7 +100,7 @@ class JsonReader:
         data = values.data
         if not data.isascii():
             values.as_text()  # It checks UTF-8.
-        scanned = scan_objects(data, values.ends.tobytes(), list(map(encode, self._kinds)), b"".join(kinds))
+        scanned = scan_objects(data, values.ends, list(map(encode, self._kinds)), b"".join(kinds))
         if scanned is None:
             raise ValueError("a record needs a parser")
         fields = _Fields(data, *scanned, values.count)
