@@ -8,6 +8,9 @@ cpdef list take(object column, object indexes)
 @cython.locals(groups=dict, group=list, index=Py_ssize_t)
 cpdef dict indexes_by_value(object column)
 
+@cython.locals(packed="const long long[::1]", result="long long", index=Py_ssize_t)
+cpdef object highest(object numbers)
+
 @cython.locals(total="long long")
 cpdef object total_size(object column)
 

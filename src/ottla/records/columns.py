@@ -5,6 +5,7 @@ in ``columns.pxd``, and a property test compares both. Unlike ``scan`` it uses n
 checks, so no argument can make it read or write outside an object.
 """
 
+from array import array
 from collections.abc import Hashable, Iterable, Sequence
 from operator import index as as_integer
 from typing import Any, Final, TypeVar
@@ -16,6 +17,7 @@ __all__ = [
     "encode_records",
     "has_null",
     "header_values",
+    "highest",
     "indexes_by_value",
     "is_binary",
     "running_sizes",
@@ -52,6 +54,17 @@ def has_null(column: Iterable[Any]) -> bool:
         if item is None:
             return True
     return False
+
+
+def highest(numbers: Sequence[int]) -> int:
+    """Return the highest of some timestamps or offsets, or -1. It makes no objects for an array of 64-bit integers."""
+    if not (COMPILED and isinstance(numbers, array)):
+        return max(numbers, default=-1)
+    packed = numbers
+    result = packed[0] if len(packed) else -1
+    for index in range(len(packed)):
+        result = max(result, packed[index])
+    return result
 
 
 def is_binary(column: Iterable[Any]) -> bool:

@@ -41,7 +41,7 @@ cpdef list make_records(object make, tuple names, bytes body, tuple fields)
 
 @cython.locals(
     data="const unsigned char[::1]", out="unsigned char*", joined=bytearray, size=Py_ssize_t, start=Py_ssize_t,
-    index=Py_ssize_t, position=Py_ssize_t, room=Py_ssize_t, compiled=cython.bint, nulls=Py_ssize_t, starts_="int[::1]", sizes_="int[::1]", ends_="int[::1]")
+    index=Py_ssize_t, position=Py_ssize_t, room=Py_ssize_t, total="long long", compiled=cython.bint, nulls=Py_ssize_t, starts_="int[::1]", sizes_="int[::1]", ends_="int[::1]")
 cpdef tuple gather(object body, object starts, object sizes)
 
 @cython.locals(

@@ -183,10 +183,12 @@ def gather(body: bytes | memoryview, starts: "array[int]", sizes: "array[int]") 
     """
     ends = _NARROW * (len(starts) + 1)
     room, compiled = len(body), COMPILED
-    joined = bytearray(room)
-    data, out, view = body, joined, memoryview(joined)
     starts_, sizes_, ends_ = starts, sizes, ends
-    position = nulls = 0
+    total = position = nulls = 0
+    for index in range(len(starts_)):
+        total += max(sizes_[index], 0)
+    joined = bytearray(min(total, room))
+    data, out, view = body, joined, memoryview(joined)
     for index in range(len(starts_)):
         start, size = starts_[index], sizes_[index]
         if size < 0:
@@ -201,7 +203,6 @@ def gather(body: bytes | memoryview, starts: "array[int]", sizes: "array[int]") 
             position += size
         ends_[index + 1] = position
     del view
-    del joined[position:]
     return joined, ends, nulls
 
 

@@ -12,7 +12,6 @@ from types import FunctionType, ModuleType
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from msgspec import Struct
-from msgspec.structs import replace
 
 from ottla.client import BytesColumn
 from ottla.formats.framing import Part, has_schema_header, without_schema_headers
@@ -70,11 +69,11 @@ class Batch(Struct, frozen=True):
         return isinstance(values, Deferred)
 
     def deserialized(self) -> "Batch":
-        """Return the records with lists in place of ``Deferred`` columns."""
+        """Return the records with lists in place of ``Deferred`` columns and arrays."""
         if not self.is_deferred:
             return self
         offsets = self.offsets and list(self.offsets)
-        return Batch(list(self.keys), list(self.values), self.timestamps, self.headers, offsets)
+        return Batch(list(self.keys), list(self.values), list(self.timestamps), self.headers, offsets)
 
     def chosen(self, indexes: Sequence[int]) -> "Batch":
         """Return the records with these indexes, which may repeat."""
@@ -133,7 +132,7 @@ class Batch(Struct, frozen=True):
 class Input(Struct, frozen=True):
     """Serialized records of one partition. ``next_offset`` is the position after them.
 
-    While a source reads ``Columns``, its keys and values may be ``Packed``, and its offsets an array.
+    While a source reads ``Columns``, its keys and values may be ``Packed``, and its timestamps and offsets arrays.
     """
 
     topic: str
@@ -164,7 +163,8 @@ class Input(Struct, frozen=True):
         """Return the records with lists in place of ``Packed`` columns."""
         if type(self.values) is list:
             return self
-        return replace(self, keys=list(self.keys), values=list(self.values), offsets=list(self.offsets))
+        columns = list(self.keys), list(self.values), list(self.timestamps), list(self.offsets)
+        return Input(self.topic, *columns, self.next_offset, self.headers)
 
     def offset_at(self, index: int) -> int:
         """Return the position of a consumer that has processed the records before ``index``."""
@@ -344,8 +344,7 @@ def joined(parts: Sequence[Input]) -> Input:
     if len(parts) == 1:
         return parts[0]
     join = _packed_column if all(type(part.values) is not list for part in parts) else _column
-    keys, values, offsets = (join(parts, name) for name in ("keys", "values", "offsets"))
-    timestamps = _column(parts, "timestamps")
+    keys, values, timestamps, offsets = (join(parts, name) for name in ("keys", "values", "timestamps", "offsets"))
     return Input(parts[0].topic, keys, values, timestamps, offsets, parts[-1].next_offset, _headers(parts))
 
 
@@ -380,7 +379,7 @@ def _column(parts: Sequence[Input | Output], name: str) -> Any:
 
 
 def _packed_column(parts: Sequence[Input], name: str) -> Any:
-    if name == "offsets":
+    if name in ("timestamps", "offsets"):
         return array("q", b"".join(getattr(part, name) for part in parts))
     return Packed([chunk for part in parts for chunk in getattr(part, name).chunks])
 

@@ -9,6 +9,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
+from ottla.records.columns import highest
 from ottla.runtime.logging import get_logger
 from ottla.streams.batch import Output
 
@@ -71,12 +72,12 @@ class FutureTimestamps:
 
     def find(self, topic: str, timestamps: list[int]) -> list[int]:
         """Return the indexes of the timestamps that are too far ahead."""
-        highest = max(timestamps, default=-1)
-        if highest <= self._limit:
+        latest = highest(timestamps)
+        if latest <= self._limit:
             return []
         now_ms = self._clock()
         limit = self._limit = now_ms + self._ahead_ms
-        if highest <= limit:
+        if latest <= limit:
             return []
         if now_ms >= self._next_warning_ms:
             self._next_warning_ms = now_ms + WARNING_INTERVAL_MS
@@ -84,7 +85,7 @@ class FutureTimestamps:
                 f"records are more than {SETTING} in the future; they are dropped before windows, and elsewhere get "
                 "another timestamp",
                 topic=topic,
-                timestamp=highest,
+                timestamp=latest,
             )
         return [index for index, timestamp in enumerate(timestamps) if timestamp > limit]
 

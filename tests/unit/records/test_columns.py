@@ -1,5 +1,6 @@
 """The loops over columns, as Python and compiled, against their definitions and against ``BatchBuilder.append``."""
 
+from array import array
 from itertools import accumulate
 from types import ModuleType
 from typing import Any
@@ -62,6 +63,11 @@ def test_the_loops_follow_their_definitions(columns: ModuleType, pairs: list[Any
     assert list(groups) == list(dict.fromkeys(keys))
     for wanted, indexes in groups.items():
         assert columns.take(values, indexes) == [value for key, value in pairs if key == wanted]
+
+
+@given(st.lists(st.integers(-(2**63), 2**63 - 1)))
+def test_the_highest_number_of_a_list_or_an_array(columns: ModuleType, numbers: list[int]) -> None:
+    assert columns.highest(numbers) == columns.highest(array("q", numbers)) == max(numbers, default=-1)
 
 
 @pytest.mark.parametrize(

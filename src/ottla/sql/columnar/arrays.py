@@ -54,8 +54,8 @@ def of_buffer(numbers: "array[Any]", data_type: pa.DataType) -> pa.Array:
     return pa.Array.from_buffers(data_type, len(numbers), [None, pa.py_buffer(numbers)])
 
 
-def of_integers(numbers: list[int]) -> pa.Array:
-    return of_buffer(loops.packed(numbers), pa.int64())
+def of_integers(numbers: "list[int] | array[int]") -> pa.Array:
+    return of_buffer(numbers if isinstance(numbers, array) else loops.packed(numbers), pa.int64())
 
 
 def of_values(values: list[Any], kind: Kind) -> pa.Array:

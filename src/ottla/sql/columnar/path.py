@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from functools import reduce
-from typing import Any, cast
+from typing import Any, TypeVar, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -21,6 +21,8 @@ from ottla.sql.formats.schemas import Schemas
 from ottla.sql.plan import ir, steps
 from ottla.sql.plan.relation import ROWTIME, Relation
 from ottla.streams.batch import Batch, Deferred, Input, Serialized
+
+T = TypeVar("T")
 
 
 class _Decoded(Struct, frozen=True):
@@ -55,6 +57,14 @@ class _Rows(Struct, frozen=True):
 
     def record_indexes(self) -> Sequence[int]:
         return range(self.count) if self.indexes is None else arrays.to_list(self.indexes)
+
+    def own(self, column: Sequence[T]) -> list[T]:
+        """Return the items of the rows' records."""
+        return take(column, self.record_indexes())
+
+    def timestamps_in(self, batch: Batch) -> pa.Array:
+        timestamps = arrays.of_integers(batch.timestamps)
+        return timestamps if self.indexes is None else timestamps.take(self.indexes)
 
 
 class ColumnarPath:
@@ -94,13 +104,12 @@ class ColumnarPath:
             keyless = rows.where(pc.invert(has_key)).record_indexes()
             keys = [key.filter(has_key) for key in keys]
             rows = rows.where(has_key)
-        timestamps = arrays.of_integers(batch.timestamps)
         return StateRows(
             functions=[call.function for call in step.calls],
             keys=keys,
-            timestamps=timestamps if rows.indexes is None else timestamps.take(rows.indexes),
+            timestamps=rows.timestamps_in(batch),
             states=[single_row_state(call.function, rows.compute(call.arguments), rows.count) for call in step.calls],
-            headers=batch.headers and take(batch.headers, rows.record_indexes()),
+            headers=batch.headers and rows.own(batch.headers),
             keyless=keyless,
         )
 
@@ -110,7 +119,6 @@ class ColumnarPath:
         rows = self._selected(batch)
         if not rows.count:
             return Batch([], [], [])
-        indexes = rows.record_indexes()
         keys: list[Any]
         objects = None
         # The step that reads a timestamp column needs the rows. It may drop records too, as may a serde of keys.
@@ -119,13 +127,13 @@ class ColumnarPath:
             serialized = cast("Deferred", batch.keys).serialized
             keys = Serialized(arrays.Joined(serialized).take(rows.indexes) if sink.key_columns else [None] * rows.count)
         else:
-            keys = take(list(batch.keys), indexes)
+            keys = rows.own(list(batch.keys))
         return Batch(
             keys,
             _tuples(rows) if objects is None else Serialized(objects),
-            take(batch.timestamps, indexes),
-            batch.headers and take(batch.headers, indexes),
-            None if batch.offsets is None or objects is not None else take(batch.offsets, indexes),  # Only for errors.
+            arrays.to_list(rows.timestamps_in(batch)),
+            batch.headers and rows.own(batch.headers),
+            None if batch.offsets is None or objects is not None else rows.own(batch.offsets),  # Only for errors.
         )
 
     def _selected(self, batch: Batch) -> _Rows:

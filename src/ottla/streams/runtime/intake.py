@@ -265,7 +265,8 @@ class Intake:
 def input_of(batch: RecordBatch, *, packed: bool = False) -> Input:
     """Return a batch as a task takes it."""
     take: Callable[[BytesColumn], Any] = Packed.of if packed else BytesColumn.to_list
+    timestamps: Any = batch.timestamps if packed else batch.timestamps.tolist()
     offsets: Any = batch.offsets if packed else batch.offsets.tolist()
     headers = batch.headers
-    columns = take(batch.keys), take(batch.values), batch.timestamps.tolist(), offsets
+    columns = take(batch.keys), take(batch.values), timestamps, offsets
     return Input(batch.topic, *columns, batch.next_offset, headers if any(headers) else None)
