@@ -67,16 +67,21 @@ class Backlog:
             return None
         return self._attempt(self._path.decode, records)
 
-    def state_rows(self, batch: Batch) -> "StateRows | None":
-        """Return the rows of an aggregation as the states of groups with one row each."""
-        return None if self._path is None else self._compute(self._path.state_rows, batch)
+    def state_rows(self, batch: Batch, *, joins_columns: bool) -> "StateRows | None":
+        """Return the rows of an aggregation as the states of groups with one row each.
+
+        ``joins_columns``: earlier rows wait in columns, and would leave them for one record on the general path.
+        """
+        if self._path is None or (len(batch) < PART_RECORDS_MIN and not joins_columns):
+            return None
+        return self._compute(self._path.state_rows, batch)
 
     def results(self, batch: Batch) -> Batch | None:
         """Return the records for the sink of a query without an aggregation."""
-        return None if self._path is None else self._compute(self._path.results, batch)
+        return None if self._path is None or len(batch) < PART_RECORDS_MIN else self._compute(self._path.results, batch)
 
     def _compute(self, function: Callable[[Batch], T], batch: Batch) -> T | None:
-        if not batch.is_deferred or len(batch) < PART_RECORDS_MIN:
+        if not batch.is_deferred:
             return None
         if (result := self._attempt(function, batch)) is not None:
             self._unusual_batches = 0

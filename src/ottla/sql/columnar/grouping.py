@@ -9,7 +9,8 @@ Each state consists of integers that are either summed or maximized:
     MIN(x)     the greatest complement (~x), and the number of values
 """
 
-from collections.abc import Sequence
+from array import array
+from collections.abc import Callable, Sequence
 from typing import Any, Final
 
 import pyarrow as pa
@@ -25,6 +26,7 @@ ROWS_MAX: Final = 2**21
 SUMMAND_MAX: Final = 2**63 // ROWS_MAX - 1
 """With at most so many rows, and no greater values, no sum exceeds 64 bits."""
 _LOWEST: Final = -(2**63)
+_ALONE: Final = _LOWEST
 
 
 class StateRows(Struct, frozen=True, kw_only=True):
@@ -38,6 +40,8 @@ class StateRows(Struct, frozen=True, kw_only=True):
     """For each function, its integers."""
     headers: list[Headers] | None
     """Those of each state's last row."""
+    panes: pa.Array | None = None
+    """With windows, the first timestamp of each state's pane."""
     keyless: Sequence[int] = ()
     """The indexes of the records whose rows are left out, because their group has a NULL."""
 
@@ -47,39 +51,46 @@ class StateRows(Struct, frozen=True, kw_only=True):
     def part(self, start: int, end: int) -> "StateRows":
         if end - start == len(self):
             return self
-        return StateRows(
-            functions=self.functions,
-            keys=[key[start:end] for key in self.keys],
-            timestamps=self.timestamps[start:end],
-            states=[[numbers[start:end] for numbers in state] for state in self.states],
-            headers=self.headers and self.headers[start:end],
-        )
+        return self._chosen(lambda column: column[start:end], self.headers and self.headers[start:end])
 
-    def timestamp(self, index: int) -> int:
-        return int(self.timestamps[index].as_py())
+    def in_panes(self, start: int, pane_of: Callable[[int], range | None]) -> "StateRows":
+        """Return the rows from an index on with their ``panes``, up to the first for which there is none.
 
-    def end_of_range(self, start: int, times: range) -> int:
-        """Return the index of the next state whose timestamp is outside a range that begins within 64 bits."""
-        timestamps = self.timestamps[start:]
-        lowest, highest = arrays.bounds(timestamps)
-        if lowest in times and highest in times:
-            return len(self)
-        is_earlier = pc.less(timestamps, arrays.integer(max(times.start, lowest)))
-        is_later = pc.greater(timestamps, arrays.integer(min(times.stop - 1, highest)))
-        return start + int(pc.indices_nonzero(pc.or_(is_earlier, is_later))[0].as_py())
+        ``pane_of`` takes a timestamp. It returns the timestamps that share its pane, or none if the row stays alone.
+        """
+        timestamps = arrays.view(self.timestamps[start:])
+        panes = array("q", (_ALONE,)) * len(timestamps)
+        end = 0
+        while end < len(timestamps) and (pane := pane_of(timestamps[end])) is not None:
+            end = loops.mark_run(timestamps, panes, end, pane.start, min(pane.stop - 1, ~_LOWEST)) if pane else end + 1
+        return replace(self.part(start, start + end), panes=arrays.of_buffer(panes, pa.int64())[:end])
+
+    def pane_list(self) -> list[object]:
+        """Return the pane of each state. That of a row which stays alone equals no other."""
+        return [] if self.panes is None else [object() if pane == _ALONE else pane for pane in arrays.view(self.panes)]
+
+    def in_order_of_time(self) -> "StateRows":
+        """Sort the states by their timestamps, except that those of one group keep their order."""
+        groups, count = _numbered(self.keys)
+        times = loops.running_maxima(groups, arrays.view(self.timestamps), count)
+        order = pc.array_sort_indices(arrays.of_buffer(times, pa.int64())).cast(pa.int64())
+        return self._chosen(lambda column: column.take(order), self.headers and take(self.headers, arrays.view(order)))
 
     def as_batch(self) -> Batch:
         """Return a record for each state, as the accumulators of its functions keep it."""
         keys = list(zip(*map(arrays.to_list, self.keys), strict=True))
         columns = list(map(_accumulated, self.functions, self.states))
         states = list(zip(*columns, strict=True)) if columns else [()] * len(keys)
-        return Batch(keys, states, arrays.to_list(self.timestamps), self.headers)
+        return Batch(keys, states, arrays.to_list(self.timestamps), self.headers if any(self.headers or ()) else None)
 
     def merged(self, later: Sequence["StateRows"]) -> "StateRows":
-        """Return one state for each group. These and the later ones together stand for at most ``ROWS_MAX`` rows."""
+        """Merge the consecutive states of each group in one pane. All together stand for at most ``ROWS_MAX`` rows."""
         parts = [self, *later]
         keys = [pa.concat_arrays(chunks) for chunks in zip(*(part.keys for part in parts), strict=True)]
         groups, count = _numbered(keys)
+        panes = None if self.panes is None else pa.concat_arrays([part.panes for part in parts])
+        if panes is not None:
+            groups, count = loops.states_of(groups, arrays.view(panes), count, _ALONE)
 
         def merge(chunks: Sequence[pa.Array], *, is_extreme: bool) -> pa.Array:
             loop = loops.maxima if is_extreme else loops.sums
@@ -93,15 +104,27 @@ class StateRows(Struct, frozen=True, kw_only=True):
             for call, function in enumerate(self.functions)
         ]
         last_rows = loops.last_rows(groups, count)
+        last = arrays.of_buffer(last_rows, pa.int64())
         headers = None
         if any(part.headers for part in parts):
             headers = take([own for part in parts for own in part.headers or [()] * len(part)], last_rows)
         return replace(
             self,
-            keys=[key.take(arrays.of_buffer(last_rows, pa.int64())) for key in keys],
+            keys=[key.take(last) for key in keys],
             timestamps=merge([part.timestamps for part in parts], is_extreme=True),
             states=states,
             headers=headers,
+            panes=None if panes is None else panes.take(last),
+        )
+
+    def _chosen(self, choose: Callable[[pa.Array], pa.Array], headers: list[Headers] | None) -> "StateRows":
+        return StateRows(
+            functions=self.functions,
+            keys=list(map(choose, self.keys)),
+            timestamps=choose(self.timestamps),
+            states=[list(map(choose, state)) for state in self.states],
+            headers=headers,
+            panes=None if self.panes is None else choose(self.panes),
         )
 
 

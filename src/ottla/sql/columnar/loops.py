@@ -5,7 +5,46 @@ number of each row's group, which is below ``count``.
 """
 
 from array import array
-from collections.abc import Sequence
+from collections.abc import MutableSequence, Sequence
+
+
+def mark_run(timestamps: Sequence[int], panes: MutableSequence[int], start: int, pane: int, highest: int) -> int:
+    """Mark the rows from ``start`` on with timestamps from ``pane`` to ``highest``. Return the index after them."""
+    row = start
+    while row < len(timestamps) and pane <= timestamps[row] <= highest:
+        panes[row] = pane
+        row += 1
+    return row
+
+
+def states_of(groups: Sequence[int], panes: Sequence[int], count: int, alone: int) -> "tuple[array[int], int]":
+    """Give consecutive rows of a group in one pane a state, and each row in the pane ``alone`` its own.
+
+    Return the number of each row's state, and their count.
+    """
+    result = array("i", (0,)) * len(groups)
+    states = result
+    last = array("q", (-1,)) * count
+    state_count = 0
+    for row in range(len(groups)):
+        previous = last[groups[row]]
+        if previous >= 0 and panes[previous] == panes[row] != alone:
+            states[row] = states[previous]
+        else:
+            states[row] = state_count
+            state_count += 1
+        last[groups[row]] = row
+    return result, state_count
+
+
+def running_maxima(groups: Sequence[int], values: Sequence[int], count: int) -> "array[int]":
+    """Return for each row the greatest value of its group up to there, and at least 0."""
+    result = array("q", (0,)) * len(groups)
+    running = result
+    greatest = array("q", (0,)) * count
+    for row in range(len(groups)):
+        greatest[groups[row]] = running[row] = max(greatest[groups[row]], values[row])
+    return result
 
 
 def sums(groups: Sequence[int], values: Sequence[int], count: int) -> "array[int]":

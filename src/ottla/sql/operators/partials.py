@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any, Final
 from msgspec import Struct
 
 from ottla.sql.columnar.backlog import Backlog
-from ottla.sql.operators.partial_loop import Loop, Partial, PartialLoops
+from ottla.sql.operators.partial_loop import EnterPane, Loop, Partial, PartialLoops
 from ottla.streams.batch import Batch
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.windows.definitions import FixedWindows
@@ -28,7 +28,7 @@ PARTIAL_KEYS_MAX: Final = 50_000
 PARTIAL_ROWS_MAX: Final = 500_000
 """Partial states are sent on when there are this many, or they have this many rows."""
 RUN_ROWS_MIN: Final = 128
-"""Fewer consecutive rows of one pane are added faster one by one than in columns."""
+"""Fewer rows between two late ones are added faster one by one than in columns."""
 RUNS_MAX: Final = 16
 """How many runs wait in columns before they are merged. Each may keep the arrays of its whole batch in memory."""
 
@@ -40,9 +40,7 @@ class Partials(Struct):
     latest: dict[Any, Partial] = {}
     """The newest partial state of each key."""
     in_columns: list["StateRows"] = []
-    """Later rows, all in one pane, that are still to be added to these states."""
-    pane: range | None = None
-    """With windows, the timestamps that may join the rows ``in_columns``."""
+    """Later rows, none of them late, that are still to be added to these states."""
     rows: int = 0
     """How many rows were added since the last flush."""
     lagging: set["PartialAggregate"] = set()
@@ -110,7 +108,6 @@ class PartialAggregate(Operator):
             self.flush()
 
     def flush(self) -> None:
-        self._leave_columns()
         self._forward_partials()
         self._partials.rows = 0
         self._partials.lagging.clear()
@@ -123,7 +120,9 @@ class PartialAggregate(Operator):
 
     def _in_columns(self, batch: Batch) -> "StateRows | None":
         """Return the rows of a batch, if they are to be added in columns."""
-        rows = None if self._backlog is None else self._backlog.state_rows(batch)
+        if self._backlog is None:
+            return None
+        rows = self._backlog.state_rows(batch, joins_columns=bool(self._partials.in_columns))
         if rows is None or self._partials.rows + len(rows) <= UNCOALESCED_RECORDS:
             return None
         # Windows in the same task may report late rows during the batch, between the rows without a key.
@@ -132,49 +131,47 @@ class PartialAggregate(Operator):
 
     def _add(self, loop: Loop, batch: Batch) -> None:
         self._leave_columns()
-        self._partials.rows += self._run(loop, batch)
+        self._partials.rows += self._run(loop, batch, self._enter_pane)
         self._forward_if_due()
 
-    def _run(self, loop: Loop, batch: Batch) -> int:
-        return loop(self._context, batch, self._partials.held, self._partials.latest, self._enter_pane)
+    def _run(self, loop: Loop, batch: Batch, enter_pane: EnterPane) -> int:
+        return loop(self._context, batch, self._partials.held, self._partials.latest, enter_pane)
 
     def _add_columns(self, rows: "StateRows") -> None:
-        """Keep runs of rows in columns. After each run that is too short, twice as many rows are added one by one."""
         partials = self._partials
-        start = 0
-        singles = RUN_ROWS_MIN
-        while start < len(rows):
-            pane, end = self._run_from(rows, start)
-            if end - start >= RUN_ROWS_MIN or end == len(rows):
-                if pane != partials.pane:
-                    self._leave_columns()
-                partials.pane = pane
-                partials.in_columns.append(rows.part(start, end))
-                singles = RUN_ROWS_MIN
-            else:
-                end = min(start + singles, len(rows))
-                self._leave_columns()
-                self._run(self._loops.add_states, rows.part(start, end).as_batch())
-                singles *= 2
-            start = end
+        if self._windows is not None:
+            self._add_in_panes(rows)
+        elif rows:
+            partials.in_columns.append(rows)
         partials.rows += len(rows)
         # The states are forwarded after the same batch as without columns, so they must be counted near the limit.
         if len(partials.in_columns) > RUNS_MAX or self._states_at_most() >= PARTIAL_KEYS_MAX:
             self._merge_columns()
-        if self._states_at_most() >= PARTIAL_KEYS_MAX:
+        if partials.held and self._states_at_most() >= PARTIAL_KEYS_MAX:
             self._leave_columns()
         self._forward_if_due()
 
-    def _run_from(self, rows: "StateRows", start: int) -> tuple[range | None, int]:
-        """Return the pane of a row, and the index of the next row that is outside it, is late or closes a window."""
-        if self._windows is None:
-            return None, len(rows)
-        timestamp = rows.timestamp(start)
-        if not self._late_before <= timestamp < self._closing_timestamp:
-            return None, start
+    def _add_in_panes(self, rows: "StateRows") -> None:
+        """Keep the runs between late rows in columns. After each short run, twice as many rows are added one by one."""
+        start = 0
+        singles = RUN_ROWS_MIN
+        while start < len(rows):
+            if run := rows.in_panes(start, self._pane_in_columns):
+                self._partials.in_columns.append(run)
+                start += len(run)
+            if start < len(rows):
+                singles = RUN_ROWS_MIN if len(run) >= RUN_ROWS_MIN else 2 * singles
+                end = min(start + singles, len(rows))
+                self._leave_columns()
+                self._run(self._loops.add_states, rows.part(start, end).as_batch(), self._enter_pane)
+                start = end
+
+    def _pane_in_columns(self, timestamp: int) -> range | None:
+        """Enter a row's pane, unless that needs the held states: it is late, or closes a window after late rows."""
+        if timestamp < self._late_before or (self._late_rows_end and timestamp >= self._closing_timestamp):
+            return None
         _, from_ms, until_ms = self._enter_pane(timestamp)
-        pane = range(from_ms, until_ms)
-        return pane, rows.end_of_range(start, pane)
+        return range(from_ms, until_ms)
 
     def _states_at_most(self) -> int:
         return len(self._partials.held) + sum(map(len, self._partials.in_columns))
@@ -187,15 +184,16 @@ class PartialAggregate(Operator):
         """Add the rows that are kept in columns to the partial states."""
         self._merge_columns()
         if self._partials.in_columns:
-            self._run(self._loops.add_states, self._partials.in_columns.pop().as_batch())
+            states = self._partials.in_columns.pop()
+            panes = iter(states.pane_list())
+            self._run(self._loops.add_states, states.as_batch(), lambda _: (next(panes), 0, 0))
 
     def _forward_if_due(self) -> None:
         partials = self._partials
         partials.lagging.add(self)
-        if len(partials.held) >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
+        if self._states_at_most() >= PARTIAL_KEYS_MAX or partials.rows >= PARTIAL_ROWS_MAX:
             self.flush()
         elif self._holds_closing_row and self._closes_at_once:
-            self._leave_columns()
             self._forward_partials()
 
     def _forward_each(self, rows: Batch) -> None:
@@ -238,13 +236,26 @@ class PartialAggregate(Operator):
         return partials
 
     def _forward_partials(self) -> None:
+        states = self._take_held() if self._partials.held else self._take_columns()
+        self._holds_closing_row = False
+        self._late_rows_end = 0
+        if states:
+            self._forward(states)
+
+    def _take_held(self) -> Batch:
+        self._leave_columns()
         partials = self._take_partials()
         if self._windows is not None:
             partials[self._late_rows_end :] = _in_order_of_time(partials[self._late_rows_end :])
-        self._holds_closing_row = False
-        self._late_rows_end = 0
-        if partials:
-            self._forward(self._loops.as_batch(partials))
+        return self._loops.as_batch(partials)
+
+    def _take_columns(self) -> Batch | None:
+        """Like ``_take_held``, if all states are in columns."""
+        self._merge_columns()
+        if not self._partials.in_columns:
+            return None
+        states = self._partials.in_columns.pop()
+        return (states if self._windows is None else states.in_order_of_time()).as_batch()
 
 
 def _in_order_of_time(partials: list[Partial]) -> list[Partial]:

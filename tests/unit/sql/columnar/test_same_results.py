@@ -155,6 +155,31 @@ def test_late_rows_and_those_without_a_key_are_reported_in_their_order() -> None
     assert compare(1048, "JSON", aggregates=True)
 
 
+@pytest.mark.parametrize("window", ["TUMBLING (SIZE 1 SECOND", "HOPPING (SIZE 3 SECONDS, ADVANCE BY 2 SECONDS"])
+@pytest.mark.parametrize("group", ["id", "g"])
+def test_rows_within_the_grace_period_never_leave_the_columns(window: str, group: str) -> None:
+    (query,) = CommandLog(
+        "CREATE STREAM s (id INT KEY, g INT, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
+        f"CREATE TABLE r AS SELECT {group}, SUM(n), MIN(n) FROM s WINDOW {window}, GRACE PERIOD 500 MILLISECONDS) "
+        f"GROUP BY {group};"
+    ).catalog.queries.values()
+    random = Random(seeds.seed(0))
+    offsets = list(range(2000))
+    keys: list[bytes | None] = [random.randrange(7).to_bytes(4) for _ in offsets]
+    values: list[bytes | None] = [b'{"g":%d,"n":%d}' % (random.randrange(7), offset) for offset in offsets]
+    backlog = [Input("s", keys, values, [10 * n + random.randrange(500) for n in offsets], offsets, len(offsets))]
+    outcomes = []
+    for in_columns in (False, True):
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            choose_path(monkeypatch, in_columns=in_columns)
+            monkeypatch.setattr(partials, "UNCOALESCED_RECORDS", 0)
+            if in_columns:
+                monkeypatch.delattr(partials.PartialAggregate, "_run")
+            outcomes.append(outcome(query, Schemas(None), [backlog], Random(0)))
+    assert outcomes[1] == outcomes[0]
+    assert outcomes[0]["R"]
+
+
 def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "") -> None:
     """Give each record a batch of its own, so that no other one sends it down the general path."""
     columns = ", ".join(f"{name} {data_type}" for name, data_type in COLUMNS.items())
