@@ -9,6 +9,7 @@ All commit at the same interval. After a run, all its results are compared with 
 
     filter                a filter that keeps half of the records, and a projection
     group-by, group-by-6  COUNT and SUM by a value column with 10,000 keys, on one partition and on six
+    group-by-avro         Ottla: the same on one partition, with the input in Avro
     latest                LATEST_BY_OFFSET by that column; Ottla writes every version, for later joins
     window                COUNT and MAX by that column and tumbling window, with final results
     join                  an inner join of two streams within 10 seconds
@@ -50,8 +51,10 @@ import oracle  # noqa: E402  # the path above comes first
 from bench_results import Samples, add_save_option, java_version  # noqa: E402
 from harness.clusters import ottla_command  # noqa: E402
 from harness.processes import end, first_line, usage  # noqa: E402
+from harness.services import serving  # noqa: E402
 from harness.started import ask  # noqa: E402
 from ottla.client import Admin, Consumer, KafkaError, OffsetAndMetadata, Producer, TopicMetadata  # noqa: E402
+from ottla.formats import AvroSerializer, avro_schema_of  # noqa: E402
 from runs import (  # noqa: E402
     EARLIER,
     HEADER,
@@ -72,9 +75,11 @@ from runs import (  # noqa: E402
 from sql_workloads import (  # noqa: E402
     BLOCK_BIDS,
     WORKLOADS,
+    Bid,
     Columns,
     Input,
     Row,
+    Serialize,
     Workload,
     auctions_of,
     flink_statements,
@@ -110,6 +115,7 @@ class Feed:
     source: Input
     topics: dict[str, str]
     """The topic of each source."""
+    avro: Serialize | None
     blocks: int = 0
 
     @property
@@ -126,7 +132,7 @@ class Feed:
         has_auctions = "auctions" in self.topics
         if has_auctions:
             await _write(self.producer, self.topics["auctions"], map(self.source.auction_records, added))
-        chunks = (self.source.bid_records(block, new_auctions=has_auctions) for block in added)
+        chunks = (self.source.bid_records(block, new_auctions=has_auctions, avro=self.avro) for block in added)
         await _write(self.producer, self.topics["bids"], chunks)
         self.blocks += len(added)
         return self.bids
@@ -137,6 +143,7 @@ class Benchmark:
     options: argparse.Namespace
     bootstrap: str
     broker_pid: int
+    registry_url: str | None
     admin: Admin
     producer: Producer
     scratch: Path
@@ -160,6 +167,8 @@ class Benchmark:
     async def throughput(self, query: str) -> dict[str, list[Result]]:
         """Run a query in each engine."""
         benchmarks = dict.fromkeys(self.options.engines, self)
+        if WORKLOADS[query].value_format != "JSON":
+            benchmarks.pop("flink", None)
         if self.base is not None:
             benchmarks[BASE] = self.base
         if self.earlier is not None:
@@ -187,7 +196,8 @@ class Benchmark:
                 topics = {source: f"{name}-{query}-{source}" for source in sources}
                 for topic in (result, *topics.values()):
                     await benchmark.admin.create_topic(topic, partitions=workload.partitions)
-                feeds[name] = Feed(benchmark.producer, self.source, topics)
+                avro = benchmark._avro(topics["bids"]) if workload.value_format == "AVRO" else None
+                feeds[name] = Feed(benchmark.producer, self.source, topics, avro)
                 await feeds[name].extend(ceil(5 * per_commit))
                 run = running.enter_context(start(workload, topics, result))
                 running.callback(run.resume)
@@ -201,6 +211,10 @@ class Benchmark:
                 await engines[name].warm_up(self.options)
             await take_turns(engines.values(), self.options)
             return {name: await benchmarks[name]._finish(engines[name], feeds[name], workload) for name in benchmarks}
+
+    def _avro(self, topic: str) -> Serialize:
+        assert self.registry_url is not None
+        return AvroSerializer(self.registry_url, avro_schema_of(Bid)).for_topic(topic, "value")
 
     async def _delete_topics_of(self, query: str) -> None:
         names = [topic.name for topic in await self.admin.list_topics()]
@@ -325,6 +339,8 @@ class Benchmark:
         command = [*ottla_command(), "sql", "start", "-b", self.bootstrap, "--port", "0"]
         for setting in (f"ksql.streams.state.dir={self.scratch / name}", *settings):
             command += ["-c", setting]
+        if self.registry_url is not None:
+            command += ["-X", f"schema.registry.url={self.registry_url}"]
         if self.checkout is not None:
             command = in_checkout(self.checkout, command)
         elif name.startswith(BASE):
@@ -461,10 +477,14 @@ async def run_benchmark(options: argparse.Namespace, scratch: Path) -> bool:
         async def on_new_broker(directory: Path) -> Benchmark:
             directory.mkdir()
             node = running.enter_context(running_broker(options.cluster, directory))
+            registry_url = None
+            if "group-by-avro" in options.workloads:
+                registry_url = running.enter_context(serving("registry", node.bootstrap, directory)).url
             return Benchmark(
                 options=options,
                 bootstrap=node.bootstrap,
                 broker_pid=node.pid,
+                registry_url=registry_url,
                 admin=await running.enter_async_context(Admin(node.bootstrap)),
                 producer=await running.enter_async_context(Producer(node.bootstrap)),
                 scratch=directory,

@@ -18,6 +18,8 @@ from functools import cache
 from itertools import chain
 from typing import Any
 
+import msgspec
+
 from turns import SUSPENDED_MS_MAX
 
 BIDDERS = [f"bidder{number}" for number in range(10_000)]
@@ -30,9 +32,20 @@ DISTINCT_BLOCKS = 7
 BID = b'{"auction":%d,"bidder":"%s","price":%d,"channel":"mobile","url":"https://example.com/item"}'
 AUCTION = b'{"id":%d,"seller":%d,"name":"a few words about the item","reserve":500,"category":"books"}'
 
+Serialize = Callable[["Bid"], bytes]
 Columns = tuple[list[bytes], list[bytes], list[int]]
 """Keys, values and timestamps."""
 Row = tuple[Any, ...]
+
+
+class Bid(msgspec.Struct):
+    """``BID`` for Avro."""
+
+    auction: int
+    bidder: str
+    price: int
+    channel: str = "mobile"
+    url: str = "https://example.com/item"
 
 
 class Input:
@@ -44,9 +57,9 @@ class Input:
     def start_of(self, block: int) -> int:
         return self._start_ms + block * WINDOW_MS
 
-    def bid_records(self, block: int, *, new_auctions: bool = False) -> Columns:
+    def bid_records(self, block: int, *, new_auctions: bool = False, avro: Serialize | None = None) -> Columns:
         """Without ``new_auctions``, the auctions repeat too."""
-        keys, values = _serialized_bids(block) if new_auctions else _cached_bids(block % DISTINCT_BLOCKS)
+        keys, values = _serialized_bids(block, avro) if new_auctions else _cached_bids(block % DISTINCT_BLOCKS, avro)
         milliseconds = list(range(self.start_of(block), self.start_of(block + 1)))
         return keys, values, sorted(milliseconds * BIDS_PER_MS)
 
@@ -70,9 +83,11 @@ def _bids(block: int) -> Iterator[tuple[int, str, int]]:
         yield auction, BIDDERS[draw % 10_000], draw // 10_000 % 1000
 
 
-def _serialized_bids(block: int) -> tuple[list[bytes], list[bytes]]:
+def _serialized_bids(block: int, avro: Serialize | None) -> tuple[list[bytes], list[bytes]]:
     bids = list(_bids(block))
     keys = [auction.to_bytes(8) for auction, _, _ in bids]
+    if avro is not None:
+        return keys, [avro(Bid(*bid)) for bid in bids]
     return keys, [BID % (auction, bidder.encode(), price) for auction, bidder, price in bids]
 
 
@@ -91,6 +106,8 @@ class Workload:
     """A guess, for the length of the input until a rate is measured."""
     partitions: int = 1
     reads_auctions: bool = False
+    value_format: str = "JSON"
+    """That of the input. Flink reads only JSON here."""
     ottla: str
     flink: str
     columns: dict[str, str]
@@ -144,11 +161,12 @@ def _by_bidder(block: int) -> list[tuple[str, int, int, int]]:
     return [(bidder, len(own), sum(own), max(own)) for bidder, own in prices.items()]
 
 
-def _group_by(partitions: int) -> Workload:
+def _group_by(partitions: int, value_format: str = "JSON") -> Workload:
     return Workload(
         partitions=partitions,
-        ottla="TABLE {result} AS SELECT bidder, AS_VALUE(bidder) AS who, COUNT(*) AS n, SUM(price) AS total "
-        "FROM {bids} GROUP BY bidder",
+        value_format=value_format,
+        ottla="TABLE {result} WITH (VALUE_FORMAT='JSON') AS SELECT bidder, AS_VALUE(bidder) AS who, COUNT(*) AS n, "
+        "SUM(price) AS total FROM {bids} GROUP BY bidder",
         flink="SELECT bidder, COUNT(*), SUM(price) FROM bids GROUP BY bidder",
         columns={"WHO": "STRING", "N": "BIGINT", "TOTAL": "BIGINT"},
         upserts=True,
@@ -165,6 +183,7 @@ WORKLOADS = {
     ),
     "group-by": _group_by(1),
     "group-by-6": _group_by(6),
+    "group-by-avro": _group_by(1, "AVRO"),
     "latest": Workload(
         bids_per_second=50_000,
         ottla="TABLE {result} AS SELECT bidder, AS_VALUE(bidder) AS who, LATEST_BY_OFFSET(price) AS price "
@@ -207,7 +226,7 @@ def ottla_statements(workload: Workload, topics: dict[str, str], result: str) ->
     """``topics`` has the topic of each source. Streams and tables are named after their topics."""
     statements = [
         f"CREATE STREAM IF NOT EXISTS `{topic}` ({SOURCES[source].format(key=' KEY')}) "
-        f"WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON');"
+        f"WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='{workload.value_format}');"
         for source, topic in topics.items()
     ]
     names = {source: f"`{topic}`" for source, topic in {**topics, "result": result}.items()}

@@ -225,6 +225,9 @@ def _sql(results: Results) -> Iterator[str]:
     if BASE in results.samples["filter"]["per_second"]:
         yield "Without the extra `analytics`, which reads [backlogs in columns](reference/sql.md#backlogs-in-columns):"
         yield _engines(loads, "flink", "Flink", ours=BASE)
+        rows = [*loads, Workload(results, "group-by-avro", "`GROUP BY` of Avro")]
+        gains = ", ".join(f"{load.label} {times(load.ratio('per_cpu_second', 'ottla', BASE))}" for load in rows)
+        yield f"Per CPU second, with the extra against without: {gains}."
     yield conditions(results)
 
 
