@@ -13,14 +13,17 @@ import pytest
 from harness.clusters import Cluster
 from harness.sql_backlogs import choose_path
 from harness.sql_log import CommandLog
+from harness.sql_server import SqlClient
 from harness.streams import create, run, running
-from ottla.client import Consumer, Producer
+from ottla.client import Consumer, Producer, sync
+from ottla.sql.columnar.backlog import IMPORT_RECORDS_MIN, missing_requirement
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
 from ottla.streams import App
 from ottla.streams.batch import Packed
 from ottla.streams.runtime import settings
 from ottla.streams.runtime.inputs import reader
+from ottla.testing import KafkaBroker
 
 RECORDS = 12_000
 BATCH_RECORDS = 200
@@ -79,3 +82,27 @@ def test_the_sums_are_right(
     assert batches["state_rows"]
     assert max(fetch_sizes) == largest_fetch
     assert packed or not is_placed  # An input that is sorted by time is not packed.
+
+
+def test_explain_says_how_many_records_were_decoded_in_columns() -> None:
+    """With the product's own limits. Nested JSON qualifies by its plan, but none of its batches does."""
+    if (missing := missing_requirement()) is not None:
+        pytest.skip(missing)
+    count = 2 * IMPORT_RECORDS_MIN
+    decoded = {}
+    with KafkaBroker() as broker, sync.Producer(broker.bootstrap_servers) as producer:
+        server = SqlClient(broker.sql_url)
+        for name, value in (("flat", b'{"n":0}'), ("nested", b'{"n":0,"more":{}}')):
+            topic = broker.topic(name, partitions=1)
+            producer.send_many(topic, [(None, value)] * count + [(None, b'{"n":1}')])
+            server.run(
+                f"CREATE STREAM {name} (n INT) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON');"
+                f"CREATE STREAM {name}_last AS SELECT n FROM {name} WHERE n = 1;",
+                {"auto.offset.reset": "earliest"},
+            )
+            assert server.rows(f"SELECT n FROM {name}_last EMIT CHANGES LIMIT 1;") == [[1]]
+            (explained,) = server.run(f"EXPLAIN {server.query(f'{name}_last')['id']};")
+            line = explained["queryDescription"]["executionPlan"].splitlines()[-1]
+            decoded[name] = int(line.removeprefix("Backlog: in columns (").partition(" records")[0])
+    assert 0 < decoded["flat"] < count
+    assert decoded["nested"] == 0

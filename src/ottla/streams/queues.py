@@ -81,6 +81,8 @@ class InputQueue:
         self._future = future
         self.reads_columns = False
         """Whether the last input of the current backlog was read as ``Columns``."""
+        self.decoded_in_columns = 0
+        """How many records were read as ``Columns``, in all backlogs."""
         self._backlog_records = 0
         """How many records were deserialized since the task last caught up."""
         self.undated = 0
@@ -240,6 +242,7 @@ class InputQueue:
                 None if extract is None else _converted(lambda value: timestamp_ms(extract(value)), values, on_error)
             )
         else:
+            self.decoded_in_columns += len(records.offsets)
             keys = cast("list[Any]", Deferred(records.keys, source.key))
             values = cast("list[Any]", Deferred(records.values, source.value, columns))
             extracted = None if extract is None else columns.event_times()

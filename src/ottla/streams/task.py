@@ -156,6 +156,11 @@ class Task:
         """The wall-clock time until which a commit would cut short the batch of a sink; 0 if none would."""
         return max((operator.holds_until_ms for operator in self._graph.operators), default=0)
 
+    @property
+    def decoded_in_columns(self) -> int:
+        """How many records its sources have read as ``Columns``."""
+        return sum(queue.decoded_in_columns for queue in self._queues.values())
+
     def has_wall_clock_calls(self) -> bool:
         """Return True if ``advance`` may call a user's function now."""
         now_ms = self._context.clock()

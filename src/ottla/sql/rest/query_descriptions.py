@@ -85,10 +85,13 @@ class QueryDescriptions:
         kind = "PULL" if select.emit is None else "PUSH"
         return _description("", text, query.columns, properties) | details | {"queryType": kind}
 
-    def _persistent(self, query: Query) -> Entity:
+    def _persistent(self, query: Query, tasks: Sequence[TaskStatus] = ()) -> Entity:
         sink, group = query.sink, self._engine.queries.application_id(query)
         job = self._engine.queries.running.get(query.id)
         path = path_text(query, is_joined=job is not None and job.specification.keeps_versions)
+        if tasks and path.endswith("in columns"):
+            records = sum(task.decoded_in_columns for task in tasks)
+            path += f" ({records} records decoded in columns since its tasks started on this server)"
         return _description(query.id, query.text, query.plan.columns, query.settings) | {
             **_plan_fields(query.plan),
             "executionPlan": f"{plan_text(query.plan, sink)}\n{path}",
@@ -107,7 +110,8 @@ class QueryDescriptions:
         errors = [{"timestamp": 0, "errorMessage": status.failure, "type": "UNKNOWN"}] if status.failure else []
         progress: Entity = {"queryErrors": errors, "tasksMetadata": list(map(_task_metadata, tasks))}
         progress |= entities.throttle_fields(status.throttled) | entities.recomputation_fields(status)
-        return self._persistent(query) | self._state(status.state) | progress | entities.loss_fields(status.losses)
+        progress |= entities.loss_fields(status.losses)
+        return self._persistent(query, tasks) | self._state(status.state) | progress
 
     def _pushing(self, query: TransientQuery) -> Entity:
         assert query.plan is not None

@@ -170,6 +170,7 @@ class Inspector(Struct, kw_only=True):
             state="running",
             lag=lags,
             processed=task.processed,
+            decoded_in_columns=task.decoded_in_columns,
             dropped=dict(task.dropped),
             watermark=task.watermark.time,
             held_back_by=None if holder is None else f"{holder.topic}-{holder.partition}",

@@ -22,6 +22,8 @@ class TaskStatus(Struct, frozen=True, kw_only=True):
     restoration: dict[str, Restoration] = {}
     """The progress of each store that is being restored or follows its changelog."""
     processed: int = 0
+    decoded_in_columns: int = 0
+    """How many records of backlogs were decoded without an object for each, as an SQL query may do."""
     dropped: dict[str, int] = {}
     """The number of dropped records for each reason."""
     watermark: int | None = None
