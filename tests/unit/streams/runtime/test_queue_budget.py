@@ -1,5 +1,7 @@
 """The input queues of a process share one budget. Covers: streams/runtime/limits/queues, streams/event_time/runs."""
 
+import gc
+import json
 import sys
 import tracemalloc
 from collections import deque
@@ -8,7 +10,10 @@ from weakref import WeakSet
 
 import pytest
 
+from harness.sql_backlogs import choose_path, fetched
+from harness.sql_log import CommandLog
 from ottla.client import TopicPartition
+from ottla.sql.operators.topology import topology_of
 from ottla.streams import App
 from ottla.streams.event_time import runs
 from ottla.streams.queues import RECORD_OVERHEAD_BYTES
@@ -131,3 +136,44 @@ def test_records_that_are_deserialized_count_with_their_objects() -> None:
     finally:
         tracemalloc.stop()
     assert task.held_bytes("orders") - serialized_bytes == pytest.approx(allocated_bytes, rel=0.5)
+
+
+@pytest.mark.parametrize(
+    ("data_type", "width", "row"),
+    [
+        ("BIGINT", 1, {"c0": 1}),
+        ("BIGINT", 60, {f"c{number}": 1 for number in range(60)}),
+        ("BIGINT", 200, {"c0": 1}),
+        ("STRING", 60, {f"c{number}": "" for number in range(60)}),
+        ("STRING", 1, {"c0": "x" * 5_000}),
+    ],
+    ids=["narrow", "wide", "absent fields", "empty strings", "long text"],
+)
+def test_records_that_are_decoded_in_columns_take_no_more_than_is_counted(
+    data_type: str, width: int, row: dict[str, object], monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The budget measures the objects that such records would have, which are larger than their arrays."""
+    choose_path(monkeypatch, in_columns=True)
+    pyarrow = pytest.importorskip("pyarrow")
+    columns = ", ".join(f"c{number} {data_type}" for number in range(width))
+    (query,) = CommandLog(
+        f"CREATE STREAM s (id STRING KEY, {columns}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
+        "CREATE STREAM r AS SELECT * FROM s;"
+    ).catalog.queries.values()
+    (part,) = topology_of(query, "q").split()
+    count = 500
+    records = Input("s", [b"key"] * count, [json.dumps(row).encode()] * count, [0] * count, list(range(count)), count)
+    warm_up, task = Task(part, 0, {}), Task(part, 1, {})
+    warm_up.add(fetched(records))
+    warm_up.process(1, lags=True)
+    gc.collect()
+    arrow_bytes = pyarrow.total_allocated_bytes()
+    tracemalloc.start()
+    try:
+        task.add(fetched(records))
+        task.process(1, lags=True)
+        python_bytes, _ = tracemalloc.get_traced_memory()
+    finally:
+        tracemalloc.stop()
+    assert task.decoded_in_columns == count
+    assert python_bytes + pyarrow.total_allocated_bytes() - arrow_bytes <= 1.1 * task.held_bytes("s")
