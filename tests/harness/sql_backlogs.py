@@ -111,13 +111,17 @@ _REFUSED = {
 
 
 def choose_path(monkeypatch: pytest.MonkeyPatch, *, in_columns: bool) -> Counter[str]:
-    """Let every batch that can take the columnar path take it, or none. Return the counts of those that then do."""
+    """Let every batch that can take the columnar path take it, or none. Return the counts of those that then do.
+
+    An aggregation may discard its ``state_rows``. Those that it has used are counted as ``as_batch``.
+    """
     batches: Counter[str] = Counter()
     monkeypatch.setattr(backlog, "BACKLOG_RECORDS_MIN", 0 if in_columns else inf)
     if not in_columns:
         return batches
     if (missing := backlog.missing_requirement()) is not None:
         pytest.skip(missing)
+    from ottla.sql.columnar.grouping import StateRows
     from ottla.sql.columnar.path import ColumnarPath
 
     for name, value in (("BATCH_RECORDS_MIN", 1), ("PART_RECORDS_MIN", 1), ("SKIPPED_BATCHES_MAX", 0)):
@@ -135,8 +139,8 @@ def choose_path(monkeypatch: pytest.MonkeyPatch, *, in_columns: bool) -> Counter
 
         return call
 
-    for name in ("state_rows", "results"):
-        monkeypatch.setattr(ColumnarPath, name, counted(getattr(ColumnarPath, name)))
+    for owner, name in ((ColumnarPath, "state_rows"), (ColumnarPath, "results"), (StateRows, "as_batch")):
+        monkeypatch.setattr(owner, name, counted(getattr(owner, name)))
     return batches
 
 

@@ -46,15 +46,18 @@ PROBE_ROUNDS = 20
 _EXTENT = checkpoints.Checkpoint(topic_id=bytes(16), start_offset=0, end_offset=0)
 
 
-def set_small_limits(random: Random, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Let a few hundred records spill to files, pause inputs and be aggregated in advance."""
+def set_small_limits(random: Random, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: bool = False) -> None:
+    """Let a few hundred records spill to files, pause inputs and be aggregated in advance.
+
+    Each of these happens in some cases, and with ``pre_aggregates`` the last one in all.
+    """
     monkeypatch.setattr(runs, "MEMORY_BYTES_MAX", random.choice((0, 5_000, 1 << 20)))
     monkeypatch.setattr(runs, "RUN_ROWS", random.choice((1, 8, 1000)))
     monkeypatch.setattr(runs, "TAKE_BYTES", random.choice((1, 2_000, 1 << 20)))
     monkeypatch.setattr(intake_module, "QUEUED_RECORDS_MAX", random.choice((20, 1000)))
     monkeypatch.setattr(upstream, "WAITING_RECORDS_MAX", random.choice((5, 1000)))
     monkeypatch.setattr(upstream, "WAITING_RECORDS_PER_WRITER", 0)
-    monkeypatch.setattr(partials, "UNCOALESCED_RECORDS", random.choice((0, 1000)))
+    monkeypatch.setattr(partials, "UNCOALESCED_RECORDS", 0 if pre_aggregates else random.choice((0, 1000)))
 
 
 class Instance:

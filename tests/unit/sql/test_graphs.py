@@ -29,14 +29,15 @@ pytestmark = pytest.mark.slow
 
 CASES = int(os.environ.get("OTTLA_GRAPH_CASES", "20"))
 RECORDS = 60
+ATTEMPTS = 1000
 FORWARDS_SORTED_INPUT = 3246
 """A seed that has failed once: its graph repartitions a topic that it reads by event time."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
-async def faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> list[str]:
+async def faults(seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: bool = False) -> list[str]:
     random = Random(seed)
-    simulation.set_small_limits(random, monkeypatch)
+    simulation.set_small_limits(random, monkeypatch, pre_aggregates=pre_aggregates)
     monkeypatch.setattr(topology, "UNCOALESCED_RECORDS", 0)
     graph = generate_graph(seed, RECORDS)
     outcome = await simulate(graph, random)
@@ -51,22 +52,26 @@ async def faults(seed: int, monkeypatch: pytest.MonkeyPatch) -> list[str]:
 
 @pytest.mark.parametrize("seed", [*seeds.several(CASES), FORWARDS_SORTED_INPUT])
 async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    choose_path(monkeypatch, in_columns=False)
     found = await faults(seed, monkeypatch)
     assert not found, "\n".join(found)
 
 
-async def test_so_does_each_result_with_the_columnar_path(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("aggregates", [True, False], ids=["aggregation", "selection"])
+@pytest.mark.parametrize("number", seeds.several(max(1, CASES // 5)))
+async def test_so_does_each_result_with_the_columnar_path(
+    number: int, aggregates: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Few graphs have such a query, so the test goes on until one has computed its rows in columns."""
     batches = choose_path(monkeypatch, in_columns=True)
-    graphs = 0
-    for seed in seeds.several(10 * CASES):
+    for seed in range(ATTEMPTS * number, ATTEMPTS * (number + 1)):
         plans = (columnar_plan(query, is_joined=False) for query in planned(generate_graph(seed, RECORDS)))
-        if not all(isinstance(plan, str) for plan in plans):
-            found = await faults(seed, monkeypatch)
+        if any(not isinstance(plan, str) and (plan.aggregate is not None) == aggregates for plan in plans):
+            found = await faults(seed, monkeypatch, pre_aggregates=True)
             assert not found, "\n".join(found)
-            graphs += 1
-        if graphs >= CASES // 2 and len(batches) == 2:
-            return
-    pytest.fail(f"too few graphs have both aggregated and selected in columns: {graphs}, {batches}")
+            if batches["as_batch" if aggregates else "results"]:
+                return
+    pytest.fail("no graph has taken the columnar path")
 
 
 async def test_graphs_fail_if_queries_do_not_know_their_writers(monkeypatch: pytest.MonkeyPatch) -> None:

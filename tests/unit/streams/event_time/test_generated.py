@@ -19,10 +19,12 @@ CASES = int(os.environ.get("OTTLA_EVENT_TIME_CASES", "110"))
 RECORDS = 240
 
 
-async def outcome(seed: int, monkeypatch: pytest.MonkeyPatch) -> tuple[Any, Any, int, str]:
+async def outcome(
+    seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: bool = False
+) -> tuple[Any, Any, int, str]:
     """Return the result of a case, the expected one, the number of late records, and a description."""
     random = Random(seed)
-    set_small_limits(random, monkeypatch)
+    set_small_limits(random, monkeypatch, pre_aggregates=pre_aggregates)
     kind = KINDS[seed % len(KINDS)]
     case = Generator(seed, NAME, RECORDS).case(kind)
     simulation = Simulation.of_case(case, random)
@@ -31,6 +33,7 @@ async def outcome(seed: int, monkeypatch: pytest.MonkeyPatch) -> tuple[Any, Any,
 
 @pytest.mark.parametrize("seed", seeds.several(CASES))
 async def test_the_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    choose_path(monkeypatch, in_columns=False)
     actual, expected, late, description = await outcome(seed, monkeypatch)
     assert (late, dict(actual)) == (0, dict(expected)), description
 
@@ -40,9 +43,10 @@ async def test_so_does_that_of_the_columnar_path(number: int, monkeypatch: pytes
     """Sessions are not aggregated in advance, so the test goes on to a case with other windows."""
     batches = choose_path(monkeypatch, in_columns=True)
     for attempt in range(20 * number, 20 * number + 20):
-        actual, expected, late, text = await outcome(attempt * len(KINDS) + KINDS.index("sql_windows"), monkeypatch)
+        seed = attempt * len(KINDS) + KINDS.index("sql_windows")
+        actual, expected, late, text = await outcome(seed, monkeypatch, pre_aggregates=True)
         assert (late, dict(actual)) == (0, dict(expected)), text
-        if batches:
+        if batches["as_batch"]:
             return
     pytest.fail("no batch has taken the columnar path")
 
