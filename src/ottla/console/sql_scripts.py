@@ -15,7 +15,7 @@ The console keeps nothing between runs. A question has the ``Progress`` with whi
 
 from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
-from typing import Any
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -31,6 +31,11 @@ from ottla.sql.scripts.session import Session, Step
 from ottla.sql.scripts.text import Script, Statement
 
 Messages = AsyncGenerator[Any, None]
+
+_WITHOUT_RELATIONS: Final = (
+    "Streams and tables cannot be listed, so it is not known which names are topics. "
+    "Write public.NAME for all records of a topic, or latest.NAME for the newest of each key."
+)
 
 
 class Progress(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
@@ -111,8 +116,8 @@ class ScriptRun:
         try:
             relations = await self._relations() if query.needs_relations(topics) else {}
         except HttpError as error:
-            warning = f"all names are read as topics, because streams and tables cannot be listed: {error.message}"
-            return Route(is_standard=True, text=query.text, warnings=(warning,))
+            # As a topic, the name of a table would return all its changes in place of its rows.
+            raise HttpError(error.status, f"{error.message}\n{_WITHOUT_RELATIONS}") from None
         return query.route(topics, relations)
 
     async def _relations(self) -> dict[str, Relation]:

@@ -3,6 +3,7 @@
 import asyncio
 from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 
@@ -23,3 +24,29 @@ def test_a_refusal_after_the_servers_rejection_keeps_its_status(status: int, rep
     with pytest.raises(HttpError, match="rejected\nAs standard SQL: refused") as raised:
         asyncio.run(run._answer_rejected(Route(is_standard=False, text="FROM orders"), "rejected"))
     assert raised.value.status == reported
+
+
+def test_a_name_is_not_read_as_a_topic_while_tables_cannot_be_listed() -> None:
+    """The topic of a table has all its changes, so a sum would be wrong."""
+    answered = []
+
+    async def answer(text: str) -> Any:
+        answered.append(text)
+        return SimpleNamespace(columns=[], types=[], rows=[], warnings=[])
+
+    async def run(sql: str) -> None:
+        async for _ in ScriptRun(ScriptRequest(sql=sql), backends).messages():
+            pass
+
+    backends: Any = SimpleNamespace(
+        services=["sql"],
+        admin=SimpleNamespace(list_topics=AsyncMock(return_value=[SimpleNamespace(name="stock")])),
+        sql=SimpleNamespace(json=AsyncMock(side_effect=HttpError(502, "the server is down"))),
+        answer_standard_sql=answer,
+    )
+    for sql in ("SELECT sum(n) FROM stock;", "FROM stock JOIN latest.stock USING (n);"):
+        with pytest.raises(HttpError, match=r"the server is down\n.*latest\.NAME") as raised:
+            asyncio.run(run(sql))
+        assert (raised.value.status, answered) == (502, [])
+    asyncio.run(run("FROM public.stock; SELECT sum(n) FROM latest.stock;"))
+    assert len(answered) == 2
