@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 import json
 import subprocess
 from collections import Counter
@@ -17,6 +18,9 @@ from harness.processes import wait_until
 from harness.sql_server import Refused, Server
 from ottla.client import murmur2
 from ottla.client.sync import Producer
+from ottla.formats.detection.detector import Sampled
+from ottla.sql.execution import sampling
+from ottla.sql.execution.cluster import cluster_of
 
 pytestmark = pytest.mark.timeout(240)
 
@@ -94,6 +98,52 @@ def test_the_columns_of_a_topic_hold_its_unusual_records(server: Server, name: s
         [603],
     ]
     assert True in server.rows(f"SELECT * FROM TOPIC '{name}' WHERE n = 602;")[0]
+
+
+def test_a_query_that_shows_the_first_or_future_records_does_not_read_the_others(server: Server, name: str) -> None:
+    server.create_topic(name, partitions=1)
+    late = {700: {"early": 1}, 50_000: {"late": 1}}
+    send(server, name, [json.dumps({"n": n} | late.get(n, {})) for n in range(51_000)])
+
+    def columns(clauses: str) -> set[str]:
+        with server.open("/query-stream", {"sql": f"SELECT * FROM TOPIC '{name}' {clauses};"}) as response:
+            return set(json.loads(response.readline())["columnNames"]) - {"ROWKEY", "N"}
+
+    assert columns("WHERE n > 49999 LIMIT 1") == columns("ORDER BY n LIMIT 1") == {"EARLY", "LATE"}
+    assert columns("LIMIT 800") == {"EARLY"}
+    assert columns("EMIT CHANGES") == set()
+
+
+def test_a_result_warns_if_it_may_lack_fields(server: Server, name: str) -> None:
+    server.create_topic(name, partitions=1)
+    send(server, name, [json.dumps({"n": n, "s": {f"f{n}" if 600 <= n < 750 else "f": 1}}) for n in range(1_400)])
+    warning = f"may lack rare fields of the topic {name}, because the search for them ended after 100 records"
+    for items, warns in (("*", True), ("s", True), ("n", False)):
+        shown = shell(server, "-e", f"SELECT {items} FROM TOPIC '{name}' WHERE n = 749;")
+        assert (shown.returncode, warning in shown.stderr) == (0, warns)
+    assert server.rows(f"SELECT s->f749 FROM TOPIC '{name}' WHERE n = 749;") == [[1]]
+
+
+@pytest.mark.parametrize(
+    ("limit", "shortfall"), [("SCAN_SECONDS_MAX", "after 0 s"), ("LOOK_AHEAD_RECORDS", "too large")]
+)
+async def test_a_look_ahead_says_why_it_has_not_seen_all_records(
+    server: Server, name: str, monkeypatch: pytest.MonkeyPatch, limit: str, shortfall: str
+) -> None:
+    await asyncio.to_thread(server.create_topic, name, partitions=1)
+    await asyncio.to_thread(send, server, name, ['{"n": 1}'] * 10)
+    monkeypatch.setattr(sampling, limit, 0)
+    cluster = cluster_of({"bootstrap.servers": server.bootstrap})
+    async with cluster.admin:
+        found = await sampling.TopicScan(cluster).look_ahead(name, [Sampled(b'{"n": 1}')], None)
+    assert shortfall in str(found.shortfall)
+
+
+def test_an_envelope_may_have_nan_or_be_blank(server: Server, name: str) -> None:
+    server.create_topic(name, partitions=1)
+    schema = {"type": "struct", "fields": [{"field": "mass", "type": "double", "optional": True}]}
+    send(server, name, [*(json.dumps({"schema": schema, "payload": {"mass": x}}) for x in (float("nan"), 1.5)), " "])
+    assert server.rows(f"SELECT CAST(mass AS STRING) FROM TOPIC '{name}';") == [["NaN"], ["1.5"]]
 
 
 def test_objects_that_are_read_as_one_map_may_have_nan(server: Server, name: str) -> None:

@@ -34,6 +34,11 @@ class UnusualValues:
                 self._examples.append(parse_json(data))
         self._check = msgspec.json.Decoder(_annotation(self._examples, 0)).decode
 
+    @property
+    def is_full(self) -> bool:
+        """Whether further values are ignored."""
+        return len(self.found) == FOUND_MAX
+
     def add(self, values: Iterable[bytes | None]) -> None:
         for data in filter(None, values):
             try:
@@ -42,7 +47,7 @@ class UnusualValues:
                 self._examine(data)
 
     def _examine(self, data: bytes) -> None:
-        if len(self.found) == FOUND_MAX:
+        if self.is_full:
             return
         with suppress(*JSON_ERRORS):
             value = parse_json(data)

@@ -2,7 +2,7 @@
 of clients."""
 
 import asyncio
-from collections.abc import Awaitable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import AsyncExitStack, contextmanager
 from functools import partial
 from typing import Any, Final
@@ -57,7 +57,7 @@ from ottla.sql.metastore.options import Inferred, topic_options
 from ottla.sql.metastore.rare_fields import with_rare_fields
 from ottla.sql.metastore.recomputation import check_names_not_recomputing
 from ottla.sql.metastore.resolution import Request, resolve
-from ottla.sql.metastore.topic_inference import infer_topics
+from ottla.sql.metastore.topic_inference import infer_topics, rows_needed, shows_all_fields
 from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build
 from ottla.sql.parser import statement_ast as nodes
@@ -439,6 +439,11 @@ class Engine:
                 return await self._pull(select, properties, text, caller)
             start = "snapshot"
         schemas = schemas_for(caller, self.cluster.schemas, refuse_values=True)
+        omissions: list[str] = []
+        if start == "latest":  # The query reads none of the present records.
+            sample = partial(self._sample, caller)
+        else:
+            sample = partial(self._sample_with_unusual, caller, rows_needed(select), omissions.append)
         options = Options(
             persistent=False,
             coalesce=coalesces(properties),
@@ -447,7 +452,7 @@ class Engine:
             final_tables=self.catalog.final_tables(),
             combines_rows=self.catalog.combines_rows,
             bounded=select.emit is None,
-            topics=await infer_topics(select, schemas, partial(self._sample_with_unusual, caller)),
+            topics=await infer_topics(select, schemas, sample),
         )
         plan = await self._plan(select, sources, options, caller)
         await require_topics(caller, Operation.READ, plan.sources)
@@ -469,12 +474,23 @@ class Engine:
             # A query that ends writes no topic, and closes no window before its end.
             timestamp_ahead_ms=TIMESTAMP_MAX if options.bounded else timestamp_ahead_ms(properties),
         )
-        return RemotePushQuery(self._pool, specification, self.quotas.of(caller.principal, READS), caller)
+        query = RemotePushQuery(self._pool, specification, self.quotas.of(caller.principal, READS), caller)
+        if shows_all_fields(select, plan.columns):
+            query.source_warnings = tuple(omissions)
+        return query
 
-    async def _sample_with_unusual(self, caller: Caller, topic: str) -> Sample:
+    async def _sample_with_unusual(
+        self, caller: Caller, rows_max: int | None, warn: Callable[[str], None], topic: str
+    ) -> Sample:
         sample = await self._sample(caller, topic)  # It checks that the caller may read the topic.
         scan = TopicScan(self.cluster, self.quotas.of(caller.principal, READS).meter())
-        return {"key": sample["key"], "value": [*sample["value"], *await scan.unusual_values(topic, sample["value"])]}
+        found = await scan.look_ahead(topic, sample["value"], rows_max)
+        if found.shortfall is not None:
+            warn(
+                f"the result may lack rare fields of the topic {topic}, because {found.shortfall}. "
+                "Name them in the query, or declare the columns with CREATE STREAM"
+            )
+        return {"key": sample["key"], "value": [*sample["value"], *found.values]}
 
     async def _plan(self, select: Select, sources: Catalog, options: Options, caller: Caller) -> Plan:
         """Plan a client's query. If that fails, it may name fields that the samples of its topics lack."""

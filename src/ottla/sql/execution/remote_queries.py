@@ -175,7 +175,7 @@ class RemotePushQuery:
         self.plan = specification.plan
         self.columns = specification.plan.columns
         self.source_warnings: tuple[str, ...] = ()
-        """About the incomplete streams and tables that it reads."""
+        """About the incomplete streams and tables that it reads, and the fields of topics that it may lack."""
         self._losses = Losses()
         self._events: asyncio.Queue[bytes | Losses | Exception | None] = asyncio.Queue(1)
         """The job waits while this is full, and so reads no faster than the client."""

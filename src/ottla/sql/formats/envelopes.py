@@ -10,7 +10,7 @@ from datetime import UTC, date, datetime, time
 from functools import lru_cache
 from typing import Any, Final
 
-from msgspec import Raw
+from msgspec import DecodeError, Raw
 from msgspec.json import Decoder
 
 from ottla.formats.contracts.enforcement import with_read_rules
@@ -25,7 +25,7 @@ from ottla.sql import types
 from ottla.sql.errors import first_duplicate
 from ottla.sql.formats.coercion import Microseconds, row_coercer
 from ottla.sql.formats.foreign_schemas import rewritten, sql_type
-from ottla.sql.formats.json_rows import decode_value
+from ottla.sql.formats.json_rows import decode_value, tidied
 from ottla.sql.formats.layout import Layout, Read, Row
 from ottla.sql.formats.registered import RowReaders, schema_format
 from ottla.sql.formats.samples import json_type, json_values
@@ -73,7 +73,7 @@ _SEMANTIC_TYPES: Final[Mapping[str | None, tuple[DataType, Convert]]] = {
 
 def json_envelope_reader(layout: Layout, needed: Sequence[Column]) -> Read:
     """Return the function that reads the ``needed`` columns. It returns None for the event of a deletion."""
-    return _row_reader(layout, needed, _json_decoder(_has_events(layout)))
+    return _row_reader(layout, needed, _json_decoder(_has_events(layout), is_sampled=layout.format.is_sampled))
 
 
 def avro_envelope_readers(layout: Layout, topic: str, schemas: Schemas, needed: Sequence[Column]) -> RowReaders:
@@ -154,13 +154,19 @@ def _avro_type(schema: RegisteredSchema) -> DataType:
     return schema_type(schema.type, schema.text, schema.references)
 
 
-def _json_decoder(is_event: bool) -> Convert:
+def _json_decoder(is_event: bool, *, is_sampled: bool) -> Convert:
     @lru_cache(SCHEMAS_MAX)
     def unpacker(schema: bytes) -> Convert:
         return _unpacker(from_envelope_schema(decode_value(schema)), is_event)
 
     def decode(data: bytes) -> Any:
-        fields = _decode_fields(data)
+        try:
+            fields = _decode_fields(data)
+        except DecodeError:
+            if not is_sampled:
+                raise
+            data = tidied(data)
+            fields = _decode_fields(data)
         schema, payload = (fields["schema"], fields["payload"]) if has_envelope(fields) and fields else (b"null", data)
         return unpacker(bytes(schema))(decode_value(payload))
 

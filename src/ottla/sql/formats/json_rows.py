@@ -182,12 +182,16 @@ class ObjectReader:
         return Decoder(_struct_class(types | dict.fromkeys(self._other_names, Raw)), float_hook=Decimal).decode
 
 
+def tidied(data: bytes) -> bytes:
+    """Return standard JSON for what the inference of columns accepts: null for a blank value, and a string for NaN."""
+    return encode_decimals(schemaless_json(parse_json(data))) if bytes(data).strip() else b"null"
+
+
 def _decode_untidy_fields(data: bytes) -> dict[str, Raw] | None:
-    """Also read what the inference of columns accepts: a blank value as null, and NaN as the string for it."""
     try:
         return _decode_fields(data)
     except DecodeError:
-        return _decode_fields(encode_decimals(schemaless_json(parse_json(data)))) if bytes(data).strip() else None
+        return _decode_fields(tidied(data))
 
 
 def _decode_untidy_value(data: bytes) -> Any:

@@ -47,6 +47,20 @@ async def infer_topics(query: ast.Select, schemas: Schemas, sample: Sampler) -> 
     return relations
 
 
+def rows_needed(query: ast.Select) -> int | None:
+    """Return the ``LIMIT`` of a query that only shows the first rows of its source, and otherwise None."""
+    only_shows = all(isinstance(item.value, ast.Star | ast.ColumnRef) for item in query.items)
+    clauses = (query.joins, query.window, query.where, query.group_by, query.having, query.order_by)
+    has_clause = any(clauses) or query.partition_by or query.source.branches
+    return query.limit if only_shows and not has_clause else None
+
+
+def shows_all_fields(query: ast.Select, columns: Sequence[Column]) -> bool:
+    """Return True if a query with these ``columns`` returns fields that it does not name."""
+    has_star = any(isinstance(item.value, ast.Star | ast.StructStar) for item in query.items)
+    return has_star or any(part.kind == "struct" for column in columns for part in column.type.walk())
+
+
 async def infer_value(topic: str, sample: Sequence[Sampled], schemas: Schemas) -> InferredPart:
     """Return the format and the columns of some values of a topic. Raises ``SqlError``."""
     if not sample:

@@ -169,7 +169,7 @@ class QueryRoutes:
             return await self._pulled(query, query_id, form, caller)
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
-        query.source_warnings = await self._source_warnings(query.plan, caller)
+        query.source_warnings += await self._source_warnings(query.plan, caller)
         close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key, query.quota), query)
         return Result(self._pushed(query, header, form, select), form.media_type, close)
 
@@ -260,7 +260,10 @@ class QueryRoutes:
             if reason is not None:
                 failure = error_entity(RECORDS_SKIPPED, reason)
         except Exception as error:
-            log.warning("push query failed", query=header.query_id, exc_info=error)
+            if isinstance(error, SqlError | StateMissing | HttpError):
+                log.warning("push query failed", query=header.query_id, reason=error)
+            else:
+                log.error("push query failed", query=header.query_id, reason=error, exc_info=error)
             failure = error_entity(SERVER_ERROR, f"the query failed: {error}")
         yield form.completed(message, warnings_of(query.losses)) if failure is None else form.failed(failure)
 
