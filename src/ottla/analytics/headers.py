@@ -6,6 +6,7 @@ DuckDB has no type that is both, and no way to overload brackets, so a lookup by
 """
 
 import re
+from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from typing import Any, Final
 
@@ -52,6 +53,15 @@ def as_json(headers: Sequence[Mapping[str, Any] | None]) -> str:
     encode = msgspec.json.encode
     pairs = (b"%s:%s" % (encode(header["name"]), encode(_text(header["value"]))) for header in headers if header)
     return f"{{{b','.join(pairs).decode()}}}"
+
+
+def readable(cell: Sequence[Mapping[str, Any] | None] | None) -> str | None:
+    """Return ``as_json`` of a cell from ``cells_of``, which has the values in base64."""
+    if cell is None:
+        return None
+    return as_json(
+        [{**item, "value": None if item["value"] is None else b64decode(item["value"])} for item in cell if item]
+    )
 
 
 def _text(value: bytes | None) -> str | None:

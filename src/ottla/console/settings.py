@@ -1,6 +1,7 @@
 """The settings of the console."""
 
 from collections.abc import Mapping
+from contextlib import suppress
 from typing import Any, Final
 
 from msgspec import Struct
@@ -8,6 +9,7 @@ from msgspec import Struct
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.services.security.settings import SecuritySettings, split_security
 from ottla.settings.errors import SettingError
+from ottla.settings.values import parse_integer
 
 PREFIX: Final = "ottla.console."
 READ_ONLY: Final = "ottla.console.read.only"
@@ -68,10 +70,11 @@ def _query_limits(config: Mapping[str, Any]) -> QueryLimits:
 
 
 def _positive(config: Mapping[str, Any], key: str, default: int) -> int:
-    text = str(config.get(key, default)).strip()
-    if not text.isdecimal() or int(text) == 0:
-        raise SettingError(key, f"expected a positive integer, not {text!r}")
-    return int(text)
+    value = config.get(key, default)
+    with suppress(ValueError):
+        if (number := parse_integer(value)) > 0:
+            return number
+    raise SettingError(key, f"expected a positive integer, not {str(value)!r}")
 
 
 def _endpoint(config: Mapping[str, Any], key: str) -> Endpoint | None:

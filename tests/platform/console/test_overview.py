@@ -5,7 +5,8 @@ from __future__ import annotations
 from pathlib import Path
 from typing import Any
 
-from harness.browser import ConsolePage, console_tab, expect
+from harness.browser import console_tab, expect
+from harness.services import serving
 from harness.started import ask, started
 from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Producer
@@ -41,12 +42,15 @@ def test_the_overview_leads_from_the_first_step_to_a_failure_and_a_loss(browser:
         expect(tab.page.locator("main")).not_to_contain_text(loss)
 
 
-def test_a_rate_that_is_not_measured_yet_is_not_shown_as_zero(tab: ConsolePage, topic: str) -> None:
-    def as_first_sample(route: Any) -> None:
-        route.fulfill(json=route.fetch().json() | {"rate": {"times": [], "values": []}})
-
-    tab.page.route(f"**/api/v1/topics/{topic}", as_first_sample)
-    tab.open(f"topics/{topic}?tab=partitions")
-    expect(tab.page.get_by_role("img", name="Offsets written: –")).to_be_visible()
-    expect(tab.page.locator(".stats")).not_to_contain_text("0/s")
-    tab.page.unroute_all(behavior="wait")
+def test_a_rate_that_is_not_measured_yet_is_not_shown_as_zero(
+    browser: Any, platform: dict[str, str], topic: str, tmp_path: Path
+) -> None:
+    with serving("console", platform["bootstrap"], tmp_path) as console, console_tab(browser, console.url) as tab:
+        first = ask(f"{console.url}/api/v1/topics?q={topic}")
+        assert [row["rate"] for row in first["rows"]] == [None]
+        tab.page.route("**/api/v1/topics?*", lambda route: route.fulfill(json=first))
+        tab.open("topics")
+        expect(tab.row(topic)).to_contain_text("–")
+        expect(tab.row(topic)).not_to_contain_text("0/s")
+        tab.page.unroute_all(behavior="wait")
+        expect(tab.row(topic)).to_contain_text("0/s")

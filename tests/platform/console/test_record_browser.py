@@ -296,6 +296,15 @@ def test_fields_are_columns_that_the_user_chooses(tab: ConsolePage, producer: Pr
     expect(headings).to_have_count(5)
 
 
+def test_a_time_range_that_has_ended_is_not_followed(tab: ConsolePage, producer: Producer, topic: str) -> None:
+    producer.send(topic, b"tea", timestamp_ms=1000)
+    producer.flush()
+    for to_time, buttons in ((10**14, 1), (2000, 0)):
+        tab.open(f"topics/{topic}?to_time={to_time}")
+        expect(tab.page.locator("tr.record")).to_have_count(1)
+        expect(tab.page.get_by_role("button", name="Pause")).to_have_count(buttons)
+
+
 def test_a_time_range_holds_for_pages_searches_and_downloads(
     browser: Any, platform: dict[str, str], producer: Producer, topic: str
 ) -> None:

@@ -113,6 +113,14 @@ def test_bad_records_are_skipped_with_a_warning(tab: ConsolePage, producer: Prod
     assert "offset 30: not valid JSON" in notices
 
 
+def test_headers_are_shown_as_text(tab: ConsolePage, producer: Producer, topic: str) -> None:
+    producer.send(topic, b"tea", headers=[("trace", b"abc"), ("trace", b"\xff")])
+    producer.flush()
+    cells, _ = answer(tab, f'SELECT _headers, _headers AS raw FROM "{topic}"')
+    assert cells[0] == r'{"trace":"abc","trace":"\\xFF"}'
+    assert "YWJj" in cells[1]
+
+
 def test_an_error_advises_what_the_console_has(browser: Any, alone: Service, producer: Producer, topic: str) -> None:
     producer.send(topic, b"\0\0\0\0\1\2\x06tea, and a good deal more")
     producer.flush()

@@ -19,7 +19,8 @@ export function someNames(names: string[], shown = 10): string {
 
 export const compact = (value: Long) => compactFormat.format(value);
 
-export const rate = (perSecond: number) => `${compact(Math.round(perSecond * 10) / 10)}/s`;
+export const rate = (perSecond: number | null) =>
+  perSecond === null ? UNKNOWN : `${compact(Math.round(perSecond * 10) / 10)}/s`;
 
 export function bytes(value: Long | null | undefined): string {
   if (value == null) return UNKNOWN;

@@ -174,7 +174,7 @@ export interface GroupSummary {
   members: number;
   lag: Long | null;
   unknown: number;
-  rate: number;
+  rate: number | null;
   topics: TopicLag[];
   in_flight: Long | null;
 }
@@ -223,7 +223,7 @@ export interface ListedTopic {
   offline: number;
   records: Long;
   size: Long | null;
-  rate: number;
+  rate: number | null;
   cleanup_policy: string | null;
 }
 
@@ -309,7 +309,7 @@ export interface PartitionSummary {
   start: Long | null;
   end: Long | null;
   size: Long | null;
-  rate: number;
+  rate: number | null;
 }
 
 /** A null name is the default entity of its type. */
@@ -453,7 +453,7 @@ export interface TopicDetail {
 export interface TopicLag {
   topic: string;
   lag: Long;
-  rate: number;
+  rate: number | null;
 }
 
 /** A row of the topic list. `size` is that of all replicas; null if the brokers do not report it. `records` and `rate` count offsets, which include transaction markers and records that compaction has removed. */
@@ -466,7 +466,7 @@ export interface TopicSummary {
   offline: number;
   records: Long;
   size: Long | null;
-  rate: number;
+  rate: number | null;
 }
 
 /** The start offset of a partition before and after a trim. `records` is their difference, in offsets. */

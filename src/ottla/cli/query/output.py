@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import sys
-from base64 import b64decode
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager
 from pathlib import Path
@@ -48,7 +47,7 @@ def with_readable_headers(columns: Sequence[Column], pages: Iterable[Page]) -> I
     places = [index for index, column in enumerate(columns) if headers.are_headers(column)]
     for page in pages:
         for index in places:
-            page[:] = [(*row[:index], _readable_headers(row[index]), *row[index + 1 :]) for row in page]
+            page[:] = [(*row[:index], headers.readable(row[index]), *row[index + 1 :]) for row in page]
         yield page
 
 
@@ -122,14 +121,6 @@ def replacing(path: Path) -> Iterator[BinaryIO]:
         temporary.replace(target)
     finally:
         temporary.unlink(missing_ok=True)
-
-
-def _readable_headers(cell: list[dict[str, Any] | None] | None) -> str | None:
-    if cell is None:
-        return None
-    return headers.as_json(
-        [item | {"value": None if item["value"] is None else b64decode(item["value"])} for item in cell if item]
-    )
 
 
 def _row_groups(batches: Iterable[pa.RecordBatch]) -> Iterator[list[pa.RecordBatch]]:

@@ -14,7 +14,7 @@ class TopicLag(Struct, frozen=True, kw_only=True, gc=False):
 
     topic: str
     lag: int
-    rate: float
+    rate: float | None
 
 
 class GroupSummary(Struct, frozen=True, kw_only=True, gc=False):
@@ -28,7 +28,7 @@ class GroupSummary(Struct, frozen=True, kw_only=True, gc=False):
     members: int
     lag: int | None
     unknown: int
-    rate: float
+    rate: float | None
     topics: list[TopicLag]
     in_flight: int | None = None
 
@@ -43,7 +43,7 @@ def committed_offsets(snapshot: ClusterSnapshot) -> dict[tuple[str, TopicPartiti
 
 
 def summarize_groups(
-    snapshot: ClusterSnapshot, rates: Mapping[tuple[str, TopicPartition], float]
+    snapshot: ClusterSnapshot, rates: Mapping[tuple[str, TopicPartition], float] | None
 ) -> dict[str, GroupSummary]:
     """Return the groups that consume topics, by name. A partition that was deleted has no lag."""
     partitions = {topic.name: topic.partitions for topic in snapshot.topics}
@@ -58,7 +58,8 @@ def summarize_groups(
             topic = partition.topic
             unknown += lag is None and partition.partition in partitions.get(topic, ())
             lags[topic] = lags.get(topic, 0) + (lag or 0)
-            topic_rates[topic] = topic_rates.get(topic, 0) + rates.get((name, partition), 0)
+            if rates is not None:
+                topic_rates[topic] = topic_rates.get(topic, 0) + rates.get((name, partition), 0)
         summaries[name] = GroupSummary(
             name=name,
             type=group.type,
@@ -66,8 +67,8 @@ def summarize_groups(
             members=group.members or 0,
             lag=None if group.has_error else sum(lags.values()),
             unknown=unknown,
-            rate=sum(topic_rates.values()),
-            topics=[TopicLag(topic=topic, lag=lag, rate=topic_rates[topic]) for topic, lag in sorted(lags.items())],
+            rate=None if rates is None else sum(topic_rates.values()),
+            topics=[TopicLag(topic=topic, lag=lag, rate=topic_rates.get(topic)) for topic, lag in sorted(lags.items())],
             in_flight=total_if_known([group.in_flight.get(partition) for partition in group.backlog]),
         )
     return summaries

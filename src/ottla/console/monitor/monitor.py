@@ -58,7 +58,6 @@ class Monitor:
         self._supervisor: Supervisor | None = None
         self._lingering: asyncio.Task[None] | None = None
         self._used_at = 0.0
-        self._is_sampled = False
 
     async def sample(self) -> Sample:
         """Return the last sample of topics and groups."""
@@ -88,10 +87,10 @@ class Monitor:
 
     async def _take_sample(self) -> Sample:
         sample, now = await self._load(self._sampler.sample), time.time()
-        total = sum(topic.rate for topic in sample.topics.values() if not topic.internal)
-        if self._is_sampled:  # A rate needs two samples.
-            self.rate_history.record(now, {name: row.rate for name, row in sample.topics.items()} | {TOTAL: total})
-        self._is_sampled = True
+        if sample.has_rates:
+            rates = {name: row.rate or 0 for name, row in sample.topics.items()}
+            total = sum(rates[name] for name, row in sample.topics.items() if not row.internal)
+            self.rate_history.record(now, rates | {TOTAL: total})
         self.size_history.record(now, {TOTAL: sum(sample.broker_sizes.values())})
         lags = {name: group.lag or 0 for name, group in sample.groups.items()}
         self.lag_history.record(now, lags | {TOTAL: sum(lags.values())})

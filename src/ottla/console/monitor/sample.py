@@ -25,6 +25,8 @@ class Sample(Struct, frozen=True, kw_only=True):
     partitions: dict[str, list[PartitionSummary]]
     groups: dict[str, GroupSummary]
     broker_sizes: dict[int, int]
+    has_rates: bool
+    """False for the first sample: a rate needs two."""
 
 
 class Sampler:
@@ -37,6 +39,7 @@ class Sampler:
         )
         self._produced: Rates[TopicPartition] = Rates()
         self._consumed: Rates[tuple[str, TopicPartition]] = Rates()
+        self._is_sampled = False
 
     def close(self) -> None:
         self._probe.close()
@@ -44,10 +47,14 @@ class Sampler:
     async def sample(self) -> Sample:
         snapshot, sizes = await asyncio.gather(self._snapshot(), replica_sizes(self._admin))
         now, starts = time.monotonic(), snapshot.start_offsets
-        groups = summarize_groups(snapshot, self._consumed.update(now, committed_offsets(snapshot)))
-        rates = self._produced.update(now, snapshot.end_offsets)
+        has_rates = self._is_sampled
+        self._is_sampled = True
+        consumed = self._consumed.update(now, committed_offsets(snapshot))
+        produced = self._produced.update(now, snapshot.end_offsets)
+        groups = summarize_groups(snapshot, consumed if has_rates else None)
+        rates = produced if has_rates else None
         bounds = {key: (starts[key], end) for key, end in snapshot.end_offsets.items() if key in starts}
-        sample = Sample(topics={}, partitions={}, groups=groups, broker_sizes={})
+        sample = Sample(topics={}, partitions={}, groups=groups, broker_sizes={}, has_rates=has_rates)
         for topic in snapshot.topics:
             sample.topics[topic.name], sample.partitions[topic.name] = summarize(topic, bounds, sizes, rates)
         for (_, broker), size in sizes.items():
@@ -56,7 +63,7 @@ class Sampler:
 
     async def groups(self) -> dict[str, GroupSummary]:
         """Return the groups without their rates."""
-        return summarize_groups(await self._snapshot(), {})
+        return summarize_groups(await self._snapshot(), None)
 
     async def _snapshot(self) -> ClusterSnapshot:
         try:

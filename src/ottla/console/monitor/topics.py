@@ -27,7 +27,7 @@ class TopicSummary(Struct, frozen=True, kw_only=True, gc=False):
     offline: int
     records: int
     size: int | None
-    rate: float
+    rate: float | None
 
 
 class PartitionSummary(Struct, frozen=True, kw_only=True, gc=False):
@@ -42,7 +42,7 @@ class PartitionSummary(Struct, frozen=True, kw_only=True, gc=False):
     start: int | None
     end: int | None
     size: int | None
-    rate: float
+    rate: float | None
 
 
 def state_owner(topic: TopicMetadata) -> str | None:
@@ -72,9 +72,9 @@ def summarize(
     topic: TopicMetadata,
     bounds: Bounds,
     sizes: Mapping[tuple[TopicPartition, int], int],
-    rates: Mapping[TopicPartition, float],
+    rates: Mapping[TopicPartition, float] | None,
 ) -> tuple[TopicSummary, list[PartitionSummary]]:
-    """Return the rows of a topic and of its partitions."""
+    """Return the rows of a topic and of its partitions. ``rates`` is None until there are two samples."""
     rows, all_sizes = [], []
     for number, metadata in sorted(topic.partitions.items()):
         partition = TopicPartition(topic.name, number)
@@ -97,7 +97,7 @@ def summarize(
             start=start,
             end=end,
             size=max(known_sizes, default=None),
-            rate=rates.get(partition, 0),
+            rate=None if rates is None else rates.get(partition, 0),
         )
         rows.append(row)
     summary = TopicSummary(
@@ -109,6 +109,6 @@ def summarize(
         offline=sum(row.state == "offline" for row in rows),
         records=sum((row.end or 0) - (row.start or 0) for row in rows),
         size=sum(all_sizes) if all_sizes else None,
-        rate=sum(row.rate for row in rows),
+        rate=None if rates is None else sum(row.rate or 0 for row in rows),
     )
     return summary, rows

@@ -96,8 +96,8 @@ async def describe_topic(request: Request, backends: Backends) -> TopicDetail:
         known_offsets(admin, [topic]),
         replica_sizes(admin, [TopicPartition(topic.name, number) for number in topic.partitions]),
     )
-    rates = {TopicPartition(row.topic, row.partition): row.rate for row in sample.partitions.get(topic.name, [])}
-    summary, partitions = summarize(topic, bounds, sizes, rates)
+    rates = {TopicPartition(row.topic, row.partition): row.rate or 0 for row in sample.partitions.get(topic.name, [])}
+    summary, partitions = summarize(topic, bounds, sizes, rates if sample.has_rates else None)
     rate = backends.monitor.rate_history.series(topic.name)
     return TopicDetail(topic=summary, partitions=partitions, rate=rate, state_of=state_owner(topic))
 

@@ -7,13 +7,15 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
-from typing import Final, Literal, NoReturn
+from typing import Any, Final, Literal, NoReturn
 
 import duckdb
 import msgspec
+import pyarrow as pa
 
-from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice, connect
+from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice, connect, headers
 from ottla.analytics.cells import UnprintableError, cells_of
+from ottla.analytics.database import Column
 from ottla.analytics.watchdog import MemoryCeiling, Watchdog
 from ottla.client import AuthorizationError, KafkaError
 from ottla.console.settings import QUERY_MEMORY
@@ -105,10 +107,14 @@ def _answer(result: Result) -> Answer:
 
 def _encoded_rows(result: Result) -> Iterator[bytes]:
     for batch in result.batches():
-        types = [column.type for column in result.columns]
         for start in range(0, len(batch), _PAGE_ROWS):
-            columns = batch.slice(start, _PAGE_ROWS).columns
-            yield from map(msgspec.json.encode, zip(*map(cells_of, columns, types), strict=True))
+            arrays = batch.slice(start, _PAGE_ROWS).columns
+            yield from map(msgspec.json.encode, zip(*map(_cells, arrays, result.columns), strict=True))
+
+
+def _cells(array: pa.Array, column: Column) -> list[Any]:
+    cells = cells_of(array, column.type)
+    return list(map(headers.readable, cells)) if headers.are_headers(column) else cells
 
 
 def _failure(error: Exception) -> Failure:

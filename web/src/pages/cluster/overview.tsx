@@ -5,7 +5,7 @@ import { ParamCheckbox } from "../../components/fields";
 import { Card, Header, Loaded, State, Stats } from "../../components/layout";
 import { Table } from "../../components/table";
 import { request, useQuery, withParams } from "../../lib/api";
-import { bytes, compact, count, counted, rate, UNKNOWN } from "../../lib/format";
+import { bytes, compact, count, counted, rate } from "../../lib/format";
 import type { Acknowledged, ClusterHealth, HealthRow, JobName, Summary } from "../../lib/responses";
 import { href, useRoute } from "../../lib/router";
 import { GROUP_COLUMNS } from "../groups/list";
@@ -99,8 +99,6 @@ function Activity(summary: Summary) {
   const internal = summary.cluster.partitions - summary.partitions;
   const alarming = (value: number) => <span class={value ? "bad" : undefined}>{count(value)}</span>;
   const { name, records } = TOPIC_COLUMNS;
-  // A rate needs two samples.
-  const topicRate = { ...TOPIC_COLUMNS.rate, ...(!summary.rate.times.length && { cell: () => UNKNOWN }) };
   return (
     <>
       {summary.topics === 0 && <FirstSteps address={bootstrap(summary)} />}
@@ -128,7 +126,7 @@ function Activity(summary: Summary) {
           <Table
             rows={summary.busiest_topics}
             rowKey={(row) => row.name}
-            columns={[name, records, topicRate]}
+            columns={[name, records, TOPIC_COLUMNS.rate]}
             empty="No topics yet."
           />
         </Card>

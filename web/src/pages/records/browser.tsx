@@ -8,7 +8,7 @@ import type { KeyAccess, PartitionSummary } from "../../lib/responses";
 import { type Route, setParams, useRoute } from "../../lib/router";
 import { ColumnPicker, useColumns } from "./columns";
 import { decodingOf, DecodingSelect } from "./decoding";
-import { rangeOf, TimeRangeFields } from "./range";
+import { hasEnded, rangeOf, TimeRangeFields } from "./range";
 import { type Reading, useReading } from "./reading";
 import { RecordRow } from "./row";
 
@@ -39,7 +39,7 @@ export function RecordBrowser({ topic, partitions }: { topic: string; partitions
   const where = (params.in === "sql" && params.q) || "";
   const selection = selectionOf(params);
   const decoding = where ? {} : decodingOf(params);
-  const canFollow = !params.from && !where;
+  const canFollow = !params.from && !where && !hasEnded(rangeOf(params));
   const isLive = canFollow && !params.paused;
   const reading = useReading(topic, { ...selection, ...decoding }, where, isLive);
   const records = reading.records.filter((record) => record.offset >= (partitions[record.partition]?.start ?? 0));

@@ -15,6 +15,11 @@ export const rangeOf = ({ from, at, from_time, to_time }: Route["params"]): Time
   to_time,
 });
 
+/** Records arrive a little after their timestamps, and clocks differ. */
+const LATE_MS = 60_000;
+
+export const hasEnded = ({ to_time }: TimeRange) => Boolean(to_time) && Number(to_time) + LATE_MS < Date.now();
+
 export function TimeRangeFields() {
   const { params } = useRoute();
   const range = rangeOf(params);

@@ -5,7 +5,7 @@ import { Card, Header, Loaded, Stats, Tabs } from "../../components/layout";
 import { Table } from "../../components/table";
 import { AboutContext } from "../../lib/about";
 import { path, useQuery } from "../../lib/api";
-import { bytes, count, rate, UNKNOWN } from "../../lib/format";
+import { bytes, count, rate } from "../../lib/format";
 import type { TopicDetail } from "../../lib/responses";
 import { href } from "../../lib/router";
 import { PARTITION_COLUMNS } from "../cluster/partitions";
@@ -57,7 +57,7 @@ function Sections({ topic, partitions, rate: history, state_of }: TopicDetail) {
       <Stats
         values={{
           Offsets: count(topic.records),
-          "Offsets written": history.times.length ? rate(topic.rate) : UNKNOWN,
+          "Offsets written": rate(topic.rate),
           Size: bytes(topic.size),
           Partitions: count(topic.partitions),
           "Replication factor": topic.replication_factor,
