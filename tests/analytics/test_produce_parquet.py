@@ -48,6 +48,11 @@ def test_nan_is_sent_with_one_warning(ottla: Ottla, make_ottla_topic, tmp_path: 
     assert sent.stderr.count(b"row 1 has NaN or Infinity, which strict parsers") == sent.stderr.count(b"NaN or") == 1
 
 
+def test_a_note_names_the_columns_that_describe_a_record(ottla: Ottla, make_ottla_topic, tmp_path: Path) -> None:
+    path = write("1 AS n, now() AS _timestamp, MAP {'a': 'b'} AS _headers", tmp_path / "rows")
+    assert b"_timestamp, _headers are sent as fields" in ottla("produce", make_ottla_topic(1), path).stderr
+
+
 def test_row_groups_from_a_compressed_pipe(ottla: Ottla, make_ottla_topic) -> None:
     topic, file = make_ottla_topic(1), io.BytesIO()
     rows = [{"n": number, "took": f"{number}s"} for number in range(2500)]

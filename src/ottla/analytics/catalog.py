@@ -34,6 +34,9 @@ _MISSING_COLUMN: Final = re.compile(
     "Referenced (column|table) .* not found|does not have a column named|Could not find key|No matching columns"
     "|Column .* (not found|does not exist)|because it is not a struct"
 )
+_MISSING_NAME: Final = re.compile('(?:Referenced column|a column named) "([^"]+)"')
+_SIMILARITY_MIN: Final = 0.75
+"""Of four letters, one may be wrong."""
 _WRONG_TYPE: Final = re.compile("No function matches|Cannot (compare|extract|mix)")
 _NOT_TEXT: Final = re.compile("(?s)(No function matches|Cannot (compare|mix)).*VARCHAR|(date|timestamp) field")
 _UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
@@ -116,7 +119,7 @@ class Catalog:
         is_widened = False
         for table in statement.tables.values():
             # Any other error may be due to a type, but is more likely a mistake. So is a name that schemas lack.
-            may_be_rare = is_missing and table.decoder.is_schemaless
+            may_be_rare = is_missing and table.decoder.is_schemaless and not _is_misspelled(summary, table)
             if table.is_sampled and (may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS):
                 statement.restart()
                 if table.look_at_all(statement.execution):
@@ -279,6 +282,13 @@ class TopicView:
             return f"FROM {self._handle.name}"
         table = self._catalog.statement.tables.get(self._topic)
         return latest_query(self._topic, self._handle.name, None if table is None else table.decoder)
+
+
+def _is_misspelled(summary: str, table: Table) -> bool:
+    """Return True if an error is about a column whose name is close to one of the table."""
+    missing = _MISSING_NAME.search(summary)
+    names = [name.lower() for name in (*table.decoder.schema.names, *METADATA.names)]
+    return missing is not None and bool(get_close_matches(missing[1].lower(), names, n=1, cutoff=_SIMILARITY_MIN))
 
 
 def table_names(topics: Sequence[str]) -> dict[str, str]:

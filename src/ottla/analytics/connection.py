@@ -173,11 +173,14 @@ class Connection:
             write_table, execution=self._writing, registry=self.registry, producer_arguments=arguments, warn=self.warn
         )
         if not isinstance(data, Result):
-            return write(data, {}, target, source_formats={}, field_names=FieldNames())
+            return write(data, {}, target, source_formats={}, source_tables=(), field_names=FieldNames())
         batches = data.batches(complete=True)
         sql_types = {column.name: column.type for column in data.columns}
         formats = {} if target.key is not None else data._binary_formats()  # noqa: SLF001 - not for users
-        return write(batches, sql_types, target, source_formats=formats, field_names=data.field_names)
+        tables = data._statement.tables.values()  # noqa: SLF001 - not for users
+        return write(
+            batches, sql_types, target, source_formats=formats, source_tables=tables, field_names=data.field_names
+        )
 
     def interrupt(self) -> None:
         """Make the current statement or write raise ``duckdb.InterruptException``.

@@ -14,6 +14,7 @@ from ottla.analytics.database import Column
 from ottla.analytics.errors import AnalyticsError
 
 _NOT_IN_ARROW: Final = frozenset(("time with time zone", "bit", "uhugeint", "bignum", "variant"))
+_NOT_READ_BACK: Final = frozenset(("interval", "variant", "union", "tuple", "geometry"))
 _WITH_NANOSECONDS: Final = frozenset(("time_ns", "timestamp_ns", "timestamptz_ns"))
 _END_OF_DAY: Final = {"us": 86_400 * 10**6, "ns": 86_400 * 10**9}
 
@@ -54,6 +55,13 @@ def check_microseconds(values: pa.Array | pa.ChunkedArray, column: Column, *, ti
 
 def may_have_nanoseconds(columns: Sequence[Column]) -> bool:
     return any(_kinds(column.type) & _WITH_NANOSECONDS for column in columns)
+
+
+def survives_arrow(kind: DuckDBPyType) -> bool:
+    """Return True if DuckDB reads the same values back from its lossless export of a type."""
+    if kind.id in ("list", "array", "struct", "map"):
+        return all(survives_arrow(child) for _, child in kind.children if isinstance(child, DuckDBPyType))
+    return kind.id not in _NOT_READ_BACK
 
 
 def _kinds(kind: DuckDBPyType) -> set[str]:

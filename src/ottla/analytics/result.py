@@ -3,6 +3,7 @@
 from collections import Counter, deque
 from collections.abc import Callable, Iterator, Mapping
 from copy import copy
+from functools import partial
 from itertools import accumulate, chain, islice
 from traceback import format_exception_only
 from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, get_args
@@ -11,7 +12,7 @@ import duckdb
 import pyarrow as pa
 
 from ottla.analytics import display, exactness, frames
-from ottla.analytics.database import Column, batches_of
+from ottla.analytics.database import RELEASE, Column, batches_of
 from ottla.analytics.engines.interface import BATCH_ROWS, Form, Output
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.field_names import FieldNames
@@ -33,6 +34,8 @@ T = TypeVar("T")
 Row = tuple[Any, ...]
 
 _BATCH_BYTES: Final = 16 * 1024 * 1024
+_COLLECTS_ROWS: Final = RELEASE >= (2, 0)
+"""DuckDB 2 computes all rows before it returns the first, beside the memory limit. It streams only Arrow."""
 
 
 class Result:
@@ -88,7 +91,9 @@ class Result:
 
     def __iter__(self) -> Iterator[Row]:
         if self._rows is None:
-            self._rows = _Rows(self._stream(self._pages, complete=False)) if self.columns else iter(())
+            # With DuckDB 2, programs can rely on iteration to have the columns of all records.
+            pages = partial(self._pages, streams=True)
+            self._rows = _Rows(self._stream(pages, complete=_COLLECTS_ROWS)) if self.columns else iter(())
         return self._rows
 
     def batches(self, *, lossless: bool = False, complete: bool = False) -> pa.RecordBatchReader:
@@ -216,12 +221,17 @@ class Result:
         tables = [table for table in statement.tables.values() if table.is_sampled]
         if self._has_final_columns or statement.stored_rows is not None or not tables:
             return False
+        # A sort or an aggregation has read all its input. Only a UNION begins a scan after the first rows.
+        if all(table.is_scanned for table in tables) and "union" not in self._session.catalog.words():
+            return False
         # The reader of a large topic may want only its first rows.
         is_quick = statement.execution.progress.expected <= LOOK_AHEAD_RECORDS
         return complete or (is_quick and any(table.decoder.is_schemaless for table in tables))
 
-    def _pages(self) -> Iterator[list[Row]]:
-        if exactness.may_have_nanoseconds(self._current_columns()):
+    def _pages(self, *, streams: bool = False) -> Iterator[list[Row]]:
+        columns = self._current_columns()
+        needs_stream = streams and _COLLECTS_ROWS and all(exactness.survives_arrow(column.type) for column in columns)
+        if needs_stream or exactness.may_have_nanoseconds(columns):
             yield from self._checked_pages()
             return
         output = self._submit("rows")
@@ -230,7 +240,7 @@ class Result:
         self._statement.verify()
 
     def _checked_pages(self) -> Iterator[list[Row]]:
-        """Yield the rows by way of Arrow, which shows the nanoseconds that DuckDB's rows would drop."""
+        """Yield the rows by way of Arrow, which streams, and shows the nanoseconds that DuckDB's rows would drop."""
         converter = self._converter()
         for batch in filter(len, self._batches(lossless=True)):
             for values, column in zip(batch.columns, self.columns, strict=True):

@@ -34,6 +34,8 @@ class Statement:
         self.text = text
         self.parameters = parameters
         self.tables: dict[str, Table] = {}
+        self.files: dict[str, FieldNames] = {}
+        """The names in each CSV file that it has opened."""
         self.execution = Execution(cluster)
         self.stored_rows: Handle | None = None
         """The result of a statement that must run only once, because it is not a plain query."""
@@ -159,4 +161,4 @@ class Statement:
 
     def _names_by_table(self) -> list[FieldNames]:
         of_topics = [table.decoder.field_names for table in self.tables.values()]
-        return of_topics + [table.field_names for table in self.user_tables]
+        return [*of_topics, *self.files.values(), *(table.field_names for table in self.user_tables)]

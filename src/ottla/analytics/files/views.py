@@ -12,15 +12,16 @@ from typing import Final
 
 import pyarrow as pa
 
-from ottla.analytics.catalog import Catalog, qualified
+from ottla.analytics.catalog import Catalog, OutdatedViewError, qualified
 from ottla.analytics.engines.interface import Handle
 from ottla.analytics.errors import AnalyticsError
+from ottla.analytics.field_names import FieldNames, sql_names
 from ottla.analytics.files.csv import CsvSettings, read_csv
 from ottla.analytics.rewriting.fractions import batch_as, with_doubles_for
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.predicates import Condition
 
-_QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv)\1""", re.IGNORECASE)
+_QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv(?:\.gz|\.zst)?)\1""", re.IGNORECASE)
 
 Reading = Callable[[], AbstractContextManager[None]]
 """Surrounds the reading of a file. A file is held in memory, beside the memory limit."""
@@ -69,6 +70,7 @@ class _CsvSource:
         self._catalog = catalog
         self._version: tuple[int, ...] = ()
         self._table = pa.table({})
+        self._names = FieldNames()
 
     @property
     def execution(self) -> Execution:
@@ -81,8 +83,13 @@ class _CsvSource:
             version = (status.st_ino, status.st_size, status.st_ctime_ns)
             if version != self._version:
                 with self._reading():
-                    self._table = read_csv(self._path, self._settings, execution.check_cancelled)
+                    table = read_csv(self._path, self._settings, execution.check_cancelled)
+                self._table = table.rename_columns(sql_names(table.column_names))
+                self._names = FieldNames(columns=dict(zip(self._table.column_names, table.column_names, strict=True)))
                 self._version = version
+            self._catalog.statement.files[self._path] = self._names
+            if self._catalog.statement.adapt_spelling():
+                raise OutdatedViewError(self._path)
         exact = self._table.schema
         with_doubles = pa.schema(field.with_type(with_doubles_for(field.type, None)) for field in exact)
         return self._catalog.statement.presented(exact, with_doubles)

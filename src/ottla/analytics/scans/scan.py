@@ -1,5 +1,6 @@
 """One pass over a topic: fetches the planned offsets, and yields the requested columns of the matching records."""
 
+import threading
 import time
 from collections.abc import Callable, Collection, Iterator, Sequence
 from functools import cache
@@ -66,6 +67,8 @@ class Scan:
 
     def batches(self) -> Iterator[pa.RecordBatch]:
         began = time.monotonic()
+        finished = threading.Event()
+        self._table.scans.append(finished)
         extent = self._table.extent
         readers: list[Reader] = []
         while (part := extent.part(len(readers))) is not None:
@@ -87,6 +90,7 @@ class Scan:
         has_checked_keys = KEY in self._schema.names or self._decoder.schema.field(KEY).type == pa.string()
         if self._condition is None and self._table.widest is None and has_checked_keys:
             self._table.record_all_seen()
+        finished.set()
 
     def _read(self, plan: Plan, reader: Reader) -> Iterator[pa.RecordBatch]:
         self._table.readers.append(reader)

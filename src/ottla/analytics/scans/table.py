@@ -1,5 +1,6 @@
 """A topic as one statement sees it: its offsets, its columns, and the scans that have read it."""
 
+import threading
 from collections import defaultdict
 from typing import Final
 
@@ -37,16 +38,24 @@ class Table:
         """How often a record has needed wider columns, and restarted the statement."""
         self.readers: list[Reader] = []
         """The readers of the statement's current run."""
+        self.scans: list[threading.Event] = []
+        """For each scan of the current run, whether it has decoded all its records."""
 
     def restart(self) -> None:
         """Begin another run of the statement."""
         self.readers.clear()
+        self.scans.clear()
         self.extent.restart()
 
     @property
     def is_sampled(self) -> bool:
         """Whether the decoder has seen only some of the records."""
         return self.unseen_records() > 0
+
+    @property
+    def is_scanned(self) -> bool:
+        """Whether the current run has scanned the table, and no scan is under way."""
+        return bool(self.scans) and all(scan.is_set() for scan in self.scans)
 
     def unseen_records(self) -> int:
         return sum(map(len, self._unseen().values()))

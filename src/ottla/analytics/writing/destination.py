@@ -4,7 +4,8 @@ Its readers expect one notation. A record replaces another only if its key has t
 """
 
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
+from contextlib import closing
 from enum import StrEnum
 from random import Random
 from typing import Final
@@ -14,6 +15,7 @@ from msgspec import Struct
 from ottla.analytics.decoding.records import Records
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.reader import Reader
+from ottla.analytics.scans.table import Table
 from ottla.client import AuthorizationError, RecordBatch, UnknownTopicError
 from ottla.client._internal import PartitionerName, partition_function
 from ottla.formats.detection.detector import (
@@ -87,6 +89,16 @@ def sample_destination(execution: Execution, topic: str, source_formats: Mapping
         partitions_without_windows=without_windows,
         has_nan=any(has_bare_nan(data) for data, _ in records.values.present()),
     )
+
+
+def any_has_nan(execution: Execution, tables: Iterable[Table]) -> bool:
+    """Return True if a topic of JSON has NaN or Infinity. This reads the topics up to the first such record."""
+    for table in tables:
+        if table.decoder.is_schemaless:
+            with closing(Reader(execution, table.snapshot, table.snapshot.ranges)) as reader:
+                if any(has_bare_nan(data) for batch in reader.batches() for data in batch.values.to_list() if data):
+                    return True
+    return False
 
 
 def has_bare_nan(data: bytes) -> bool:

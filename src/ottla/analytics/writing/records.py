@@ -6,7 +6,7 @@ place in another topic, and are never part of the value.
 
 import time
 from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from datetime import datetime
 from types import NoneType
 from typing import Any, Final, TypedDict, get_args
@@ -90,7 +90,10 @@ class RecordEncoder:
         registry: RegistryClient | None,
         destination: Destination,
         field_names: FieldNames,
+        *,
+        source_has_nan: Callable[[], bool] = lambda: False,
     ) -> None:
+        """``source_has_nan`` is called at the first NaN for an empty topic, which may be a copy of one that has it."""
         self._columns = {column.name: column for column in columns}
         _check_names(columns)
         _check_metadata(self._columns, target)
@@ -107,6 +110,9 @@ class RecordEncoder:
         )
         may_have_nan = any(part.kind in ("float32", "float64", "any") for part in self._value.type.walk())
         self._checks_nan = may_have_nan and self._value_encoder.is_schemaless and not destination.has_nan
+        self._is_empty = "value" not in destination.notations
+        self._source_has_nan = source_has_nan
+        self.nan_warning: str | None = None
         self._rows_before = 0
 
     @property
@@ -154,7 +160,13 @@ class RecordEncoder:
                 )
         payload = self._value_encoder.payload(value)
         if self._checks_nan and has_bare_nan(payload):
-            raise ValueError(f"standard JSON has no NaN or Infinity; {_WITHOUT_NAN}")
+            if not (self._is_empty and self._source_has_nan()):
+                raise ValueError(f"standard JSON has no NaN or Infinity; {_WITHOUT_NAN}")
+            self._checks_nan = False
+            self.nan_warning = (
+                f"like its source, {self._target.topic} now has NaN or Infinity, which strict parsers of JSON refuse; "
+                f"{_WITHOUT_NAN}"
+            )
         return payload
 
     def _each(self, convert: Convert, values: Sequence[Any], part: str) -> list[Any]:

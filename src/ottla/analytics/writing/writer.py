@@ -4,8 +4,9 @@ An error after the first record was sent has an exception note (PEP 678) that sa
 """
 
 from collections import defaultdict
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from functools import partial
 from typing import Any, Final
 from uuid import uuid4
 
@@ -14,7 +15,8 @@ import pyarrow as pa
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.scans.execution import Execution
-from ottla.analytics.writing.destination import Destination, sample_destination
+from ottla.analytics.scans.table import Table
+from ottla.analytics.writing.destination import Destination, any_has_nan, sample_destination
 from ottla.analytics.writing.records import Record, RecordEncoder, Target
 from ottla.analytics.writing.tables import SourceColumn, batches_of, with_textual_times
 from ottla.client import Delivery
@@ -37,6 +39,7 @@ def write_table(
     registry: RegistryClient | None,
     producer_arguments: Mapping[str, Any],
     source_formats: Mapping[Part, Detected],
+    source_tables: Collection[Table],
     field_names: FieldNames,
     warn: Callable[[str], None],
 ) -> int:
@@ -48,7 +51,8 @@ def write_table(
         batches = with_textual_times(batches_of(data))
         columns = [SourceColumn(field, sql_types.get(field.name), field_names) for field in batches.schema]
         destination = sample_destination(execution, target.topic, source_formats)
-        encoder = RecordEncoder(columns, target, registry, destination, field_names)
+        source_has_nan = partial(any_has_nan, execution, source_tables)
+        encoder = RecordEncoder(columns, target, registry, destination, field_names, source_has_nan=source_has_nan)
         if encoder.partitions_by_key and destination.partitions_without_windows:
             raise ValueError(
                 "its keys have windows, and are partitioned without them, unlike those of this write; select "
@@ -60,8 +64,9 @@ def write_table(
             raise ValueError("transactional.id is set, but the rows are to be written without a transaction")
     write = _write_transaction if target.transaction else _write_directly
     count = write(_chunks(batches, encoder, target.topic, execution), target.topic, producer_arguments)
-    if count and encoder.key_warning is not None:
-        warn(encoder.key_warning)
+    for warning in (encoder.key_warning, encoder.nan_warning):
+        if count and warning is not None:
+            warn(warning)
     return count
 
 

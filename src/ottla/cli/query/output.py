@@ -35,7 +35,7 @@ def rows_of(result: Result, output: str = "table", *, complete: bool = False) ->
     """Start a result. Return the names of its columns, and its rows as cells. No page is empty."""
     batches = result.batches(complete=complete)
     # Only now are the columns final: the first records can add some.
-    field_names = result.field_names if output in _OBJECT_FORMATS else FieldNames()
+    field_names = FieldNames() if output in ("table", "wide") else result.field_names
     types = [column.type for column in result.columns]
     parts = (batch.slice(start, PAGE_ROWS) for batch in batches for start in range(0, len(batch), PAGE_ROWS))
     pages = (list(zip(*map(cells_of, map(field_names.within, part.columns), types), strict=True)) for part in parts)
@@ -81,9 +81,10 @@ def write_parquet(result: Result, file: BinaryIO) -> None:
     from pyarrow.parquet import ParquetWriter
 
     batches = result.batches(complete=True)
-    names = unique_names(batches.schema.names)
+    field_names = result.field_names
+    names = unique_names(field_names.of_columns(batches.schema.names))
     schema = pa.schema(
-        (name, pa.json_() if str(column.type) == "JSON" else arrow)
+        (name, pa.json_() if str(column.type) == "JSON" else field_names.of_type(arrow))
         for name, column, arrow in zip(names, result.columns, batches.schema.types, strict=True)
     )
     for field, column in zip(schema, result.columns, strict=True):
@@ -95,7 +96,8 @@ def write_parquet(result: Result, file: BinaryIO) -> None:
             ) from None
     with ParquetWriter(file, schema, compression="zstd") as writer:
         for group in _row_groups(batches):
-            writer.write_table(pa.Table.from_batches(group).rename_columns(names).cast(schema))
+            renamed = (pa.record_batch(list(map(field_names.within, batch.columns)), names) for batch in group)
+            writer.write_table(pa.Table.from_batches(renamed).cast(schema))
 
 
 @contextmanager

@@ -6,7 +6,7 @@ from typing import IO, Final
 import pyarrow as pa
 from pyarrow.parquet import ParquetFile
 
-from ottla.analytics.field_names import FieldNames
+from ottla.analytics.field_names import RESERVED, FieldNames
 from ottla.analytics.writing.destination import Notation, has_bare_nan
 from ottla.analytics.writing.encoders import schemaless_encoder
 from ottla.analytics.writing.tables import SourceColumn, with_textual_times
@@ -48,8 +48,12 @@ def _refuse_intervals(parquet: ParquetFile, name: str) -> None:
 def _check_names(columns: list[str], name: str) -> None:
     if repeated := [column for column in columns if columns.count(column) > 1]:
         raise Failure(f"{name} has more than one column {repeated[0]!r}", _FIX_VALUE)
-    if "_key" in columns:
-        say(f"note: {name}: _key is sent as a field; `ottla query \"FROM 'FILE'\" --to-topic` makes it the key")
+    if parts := [column for column in columns if column in (*RESERVED, "_value")]:
+        sent = "is sent as a field" if len(parts) == 1 else "are sent as fields"
+        say(
+            f"note: {name}: {', '.join(parts)} {sent}; `ottla query \"FROM 'FILE'\" --to-topic` "
+            "restores the keys, values, timestamps and headers of exported records"
+        )
 
 
 class _RowEncoder:
