@@ -50,7 +50,8 @@ _AVRO_TYPES: Final[Mapping[Kind, tuple[str, ...]]] = {
     "float64": ("double",),
 }
 """What the columns that are not integers take."""
-_PLAIN_LOGICAL_TYPES: Final = (None, "date", "timestamp-millis", "uuid")
+_PLAIN_LOGICAL_TYPES: Final = (None, "date", "time-millis", "timestamp-millis", "local-timestamp-millis", "uuid")
+"""Those that the general path ignores."""
 _decode_fields: Final = Decoder(dict[str, Raw]).decode
 
 

@@ -119,6 +119,10 @@ def _check_source(plan: ColumnarPlan) -> None:
         _require(column.type.kind in _KINDS, f"column {column.name} is of type {column.type}")
         if column.name == relation.timestamp_column:
             _require(column.type.kind in ("int64", "timestamp"), f"the timestamp column is of type {column.type}")
+    for column in relation.value_columns:
+        # A scanner must pass every field, so it would refuse each batch.
+        is_flat = not column.type.is_container and (values.name, column.type.kind) != ("AVRO", "decimal")
+        _require(is_flat, f"its source has column {column.name} of type {column.type}")
     readable = {ROWTIME, *(column.name for column in relation.columns if column.role != "headers")}
     for name in plan.scan.columns:
         _require(name in readable, f"it reads {name}")

@@ -7,10 +7,12 @@ import pytest
 from harness.sql_log import CommandLog
 from ottla.sql.columnar.rule import ColumnarPlan, columnar_plan
 
-COLUMNS = "n INT, big BIGINT, x DOUBLE, word STRING, tag STRING, price DECIMAL(9, 2)"
+COLUMNS = "n INT, big BIGINT, x DOUBLE, word STRING, tag STRING"
 SOURCES = f"""
-CREATE STREAM s (id STRING KEY, {COLUMNS}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
+CREATE STREAM s (id STRING KEY, {COLUMNS}, price DECIMAL(9, 2)) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');
 CREATE STREAM avro (id BIGINT KEY, {COLUMNS}) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='AVRO', TIMESTAMP='big');
+CREATE STREAM nested (n INT, tags ARRAY<STRING>) WITH (KAFKA_TOPIC='n', VALUE_FORMAT='JSON');
+CREATE STREAM prices (n INT, price DECIMAL(9, 2)) WITH (KAFKA_TOPIC='p', VALUE_FORMAT='AVRO');
 CREATE STREAM csv (n INT) WITH (KAFKA_TOPIC='c', VALUE_FORMAT='DELIMITED');
 CREATE STREAM bare (n INT) WITH (KAFKA_TOPIC='b', VALUE_FORMAT='JSON', WRAP_SINGLE_VALUE=false);
 CREATE STREAM json_keys (id INT KEY, n INT) WITH (KAFKA_TOPIC='k', FORMAT='JSON');
@@ -52,6 +54,8 @@ def test_these_queries_qualify(select: str) -> None:
         ("n FROM traced WHERE trace IS NULL", "it reads TRACE"),
         ("id, ROWOFFSET AS position FROM s", "it reads ROWOFFSET"),
         ("id, price FROM s", "column PRICE is of type DECIMAL(9, 2)"),
+        ("n FROM nested", "its source has column TAGS of type ARRAY<STRING>"),
+        ("n FROM prices", "its source has column PRICE of type DECIMAL(9, 2)"),
         ("id, n FROM s WHERE word < tag", "it uses < of STRING"),
         ("id, n FROM s WHERE word < 'é'", "it uses < of STRING"),
         ("id, n FROM s WHERE word LIKE 'a_'", "it uses LIKE of STRING"),

@@ -38,9 +38,9 @@ QUERIES = 12
 RECORDS = 300
 
 
-async def schemas_of(case: Case, query: Query, backlogs: list[list[Input]]) -> Schemas:
+async def schemas_of(avro_schemas: list[dict[str, Any]], query: Query, backlogs: list[list[Input]]) -> Schemas:
     registry = MemoryRegistry()
-    for number, schema in enumerate(case.schemas):
+    for number, schema in enumerate(avro_schemas):
         registry.register("s-value", json.dumps(schema | {"doc": str(number)}))
     schemas = Schemas(cast("RegistryClient", registry))
     await schemas.fetch_for("s", "value", [value for own in backlogs for batch in own for value in batch.values])
@@ -115,7 +115,7 @@ def compare(seed: int, value_format: str, *, aggregates: bool) -> Counter[str]:
     for own in backlogs if is_in_worker else ():
         number = random.randrange(len(own))
         own[number] = with_erasure(own[number], random.randrange(len(own[number].offsets)))
-    schemas = asyncio.run(schemas_of(case, query, backlogs))
+    schemas = asyncio.run(schemas_of(case.schemas, query, backlogs))
     limits = {"UNCOALESCED_RECORDS": (0, 20), "PARTIAL_KEYS_MAX": (12, 50, 1000), "RUNS_MAX": (2, 64)}
     limits["PARTIAL_ROWS_MAX"] = (70, 1000)
     chosen = {name: random.choice(values) for name, values in limits.items()}
@@ -178,6 +178,32 @@ def test_rows_within_the_grace_period_never_leave_the_columns(window: str, group
             outcomes.append(outcome(query, Schemas(None), [backlog], Random(0)))
     assert outcomes[1] == outcomes[0]
     assert outcomes[0]["R"]
+
+
+@pytest.mark.parametrize("select", ["n", "other"])
+@pytest.mark.parametrize(
+    ("avro_type", "logical_type"),
+    [("int", "date"), ("int", "time-millis"), ("long", "timestamp-millis"), ("long", "local-timestamp-millis")],
+)
+def test_avro_times_in_milliseconds_are_read_in_columns(avro_type: str, logical_type: str, select: str) -> None:
+    (query,) = CommandLog(
+        "CREATE STREAM s (n INT, other BIGINT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='AVRO');"
+        f"CREATE STREAM r WITH (VALUE_FORMAT='JSON') AS SELECT {select} FROM s;"
+    ).catalog.queries.values()
+    fields = [{"name": "n", "type": "int"}, {"name": "other", "type": {"type": avro_type, "logicalType": logical_type}}]
+    schema = {"type": "record", "name": "Row", "fields": fields}
+    # 1, -1, and more than a day has milliseconds.
+    values: list[bytes | None] = [b"\0\0\0\0\1\2" + other for other in (b"\2", b"\1", b"\xfe\xff\xff\xff\x0f")]
+    backlog = [Input("s", [None] * 3, values, [0, 1, 2], [0, 1, 2], 3)]
+    schemas = asyncio.run(schemas_of([schema], query, [backlog]))
+    outcomes = []
+    for in_columns in (False, True):
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            batches = choose_path(monkeypatch, in_columns=in_columns)
+            outcomes.append(outcome(query, schemas, [backlog], Random(0)))
+    assert outcomes[1] == outcomes[0]
+    assert len(outcomes[0]["R"]) == 3
+    assert batches
 
 
 def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "") -> None:

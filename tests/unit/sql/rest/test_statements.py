@@ -93,14 +93,20 @@ def test_all_streams_or_tables_are_described_at_once(engine: OfflineEngine) -> N
     assert extended == stream | {"extended": True}
 
 
+def test_explain_says_that_a_flat_stream_is_read_in_columns(engine: OfflineEngine) -> None:
+    entities("CREATE STREAM flat (id INT KEY, n INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');", engine)
+    path = explained("CREATE STREAM c AS SELECT * FROM flat WHERE n > 1;", engine)["executionPlan"].splitlines()[-1]
+    missing = missing_requirement()
+    assert path == ("Backlog: in columns" if missing is None else f"Backlog: row by row, because {missing}")
+
+
 def test_explain_of_a_statement_changes_nothing(engine: OfflineEngine) -> None:
     text = "CREATE STREAM c AS SELECT id, n * 2 AS twice FROM s WHERE user = 'o''neil';"
     query = explained(text, engine)
     assert (query["statementText"], query["sources"], query["sinks"], query["state"]) == (text, ["S"], ["C"], None)
     assert [field["name"] for field in query["fields"]] == ["ID", "TWICE"]
     *lines, path = query["executionPlan"].splitlines()
-    missing = missing_requirement()
-    assert path == ("Backlog: in columns" if missing is None else f"Backlog: row by row, because {missing}")
+    assert path == "Backlog: row by row, because its source has column TAGS of type ARRAY<STRING>"
     assert lines == [
         "Sink C (topic C)",
         "  Project (N * 2)",
@@ -174,7 +180,7 @@ def test_a_plan_names_the_columns_of_each_step(engine: OfflineEngine, select: st
         ("TABLE o WITH (TTL='1 SECOND') AS SELECT id, COUNT(*) FROM s GROUP BY id", "by ID (TTL 1000 ms"),
         ("TABLE o AS SELECT n, COUNT(*) FROM s GROUP BY n", "by N (partial aggregates repartitioned"),
         ("TABLE o AS SELECT * FROM cdc", "Materialize (TTL 2000 ms"),
-        ("STREAM o AS SELECT id, UCASE(user) FROM s", "\nBacklog: row by row, because it uses UCASE of STRING"),
+        ("STREAM o AS SELECT id, UCASE(user) FROM s", "\nBacklog: row by row, because its source has column TAGS"),
         ("TABLE o AS SELECT * FROM cdc", "Scan table CDC (Debezium events in topic s)"),
     ],
     ids=["union", "LAG", "top-N", "TTL", "partial", "source TTL", "path", "Debezium"],
