@@ -52,6 +52,8 @@ _AVRO_TYPES: Final[Mapping[Kind, tuple[str, ...]]] = {
 """What the columns that are not integers take."""
 _PLAIN_LOGICAL_TYPES: Final = (None, "date", "time-millis", "timestamp-millis", "local-timestamp-millis", "uuid")
 """Those that the general path ignores."""
+_NO_UNION: Final = 2
+"""What the scanner takes in place of the index of a branch null."""
 _decode_fields: Final = Decoder(dict[str, Raw]).decode
 
 
@@ -87,7 +89,8 @@ class JsonReader:
             return self._scan(values)
         except ValueError:
             self._misses += 1
-            if self._misses.bit_count() > 1 and self._misses % LEARNING_INTERVAL:
+            is_power_of_two = self._misses.bit_count() == 1
+            if not is_power_of_two and self._misses % LEARNING_INTERVAL:
                 raise
         self._learn(values)
         return self._scan(values)
@@ -114,7 +117,7 @@ class JsonReader:
         """Add the fields of these records, or replace the known ones if their order has changed."""
         kinds: dict[str, bytes] = {}
         orders: dict[tuple[str, ...], None] = {}
-        unknown: set[str] = set()
+        unknown: set[str] = set()  # The fields that have only been null so far.
         for begin, end in pairwise(values.ends):
             try:
                 fields = _decode_fields(values.data[begin:end])
@@ -145,7 +148,7 @@ class AvroReader:
         self._schemas = schemas
         self._text = ""
         self._fields: dict[str, tuple[str, int]] = {}
-        """Of the schema with that text: the type of each field, and the index of its branch null, or 2."""
+        """Of the schema with that text: the type of each field, and the index of its branch null, or ``_NO_UNION``."""
 
     def read(self, values: Joined) -> list[pa.Array]:
         data = values.data
@@ -249,7 +252,8 @@ def _from_text(texts: pa.Array, column: Column) -> pa.Array:
 
 
 def _primitive(schema: AvroSchema) -> tuple[str, int]:
-    null_branch = 2
+    """Return a field's type and the index of its branch null. Raises ``ValueError`` unless the scanner reads it."""
+    null_branch = _NO_UNION
     kinds = [branch.kind for branch in schema.branches]
     if len(kinds) == 2 and "null" in kinds:
         null_branch = kinds.index("null")

@@ -26,7 +26,9 @@ ROWS_MAX: Final = 2**21
 SUMMAND_MAX: Final = 2**63 // ROWS_MAX - 1
 """With at most so many rows, and no greater values, no sum exceeds 64 bits."""
 _LOWEST: Final = -(2**63)
+_HIGHEST: Final = 2**63 - 1
 _ALONE: Final = _LOWEST
+"""The pane of a row that is merged with no other."""
 
 
 class StateRows(Struct, frozen=True, kw_only=True):
@@ -54,16 +56,20 @@ class StateRows(Struct, frozen=True, kw_only=True):
         return self._chosen(lambda column: column[start:end], self.headers and self.headers[start:end])
 
     def in_panes(self, start: int, pane_of: Callable[[int], range | None]) -> "StateRows":
-        """Return the rows from an index on with their ``panes``, up to the first for which there is none.
+        """Return consecutive rows from an index on, with their ``panes``.
 
-        ``pane_of`` takes a timestamp. It returns the timestamps that share its pane, or none if the row stays alone.
+        ``pane_of`` takes a timestamp. It returns the range of the timestamps that share its pane, an empty range if the
+        row stays alone, or None to end the rows before it.
         """
         timestamps = arrays.view(self.timestamps[start:])
         panes = array("q", (_ALONE,)) * len(timestamps)
-        end = 0
-        while end < len(timestamps) and (pane := pane_of(timestamps[end])) is not None:
-            end = loops.mark_run(timestamps, panes, end, pane.start, min(pane.stop - 1, ~_LOWEST)) if pane else end + 1
-        return replace(self.part(start, start + end), panes=arrays.of_buffer(panes, pa.int64())[:end])
+        count = 0
+        while count < len(timestamps) and (pane := pane_of(timestamps[count])) is not None:
+            if pane:
+                count = loops.mark_run(timestamps, panes, count, pane.start, min(pane.stop - 1, _HIGHEST))
+            else:
+                count += 1
+        return replace(self.part(start, start + count), panes=arrays.of_buffer(panes, pa.int64())[:count])
 
     def pane_list(self) -> list[object]:
         """Return the pane of each state. That of a row which stays alone equals no other."""
@@ -96,13 +102,11 @@ class StateRows(Struct, frozen=True, kw_only=True):
             loop = loops.maxima if is_extreme else loops.sums
             return arrays.of_buffer(loop(groups, arrays.view(pa.concat_arrays(chunks)), count), pa.int64())
 
-        states = [
-            [
-                merge([part.states[call][index] for part in parts], is_extreme=function in ("MIN", "MAX") and not index)
-                for index in range(len(self.states[call]))
-            ]
-            for call, function in enumerate(self.functions)
-        ]
+        states = []
+        for call, function in enumerate(self.functions):
+            first, *counts = zip(*(part.states[call] for part in parts), strict=True)
+            state = [merge(first, is_extreme=function in ("MIN", "MAX"))]
+            states.append(state + [merge(chunks, is_extreme=False) for chunks in counts])
         last_rows = loops.last_rows(groups, count)
         last = arrays.of_buffer(last_rows, pa.int64())
         headers = None

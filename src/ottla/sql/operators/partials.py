@@ -185,6 +185,7 @@ class PartialAggregate(Operator):
         self._merge_columns()
         if self._partials.in_columns:
             states = self._partials.in_columns.pop()
+            # Their panes were entered already. With an empty range of timestamps, the loop asks for that of each state.
             panes = iter(states.pane_list())
             self._run(self._loops.add_states, states.as_batch(), lambda _: (next(panes), 0, 0))
 
