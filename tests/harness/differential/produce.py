@@ -173,7 +173,7 @@ def limits(twin: Twin) -> Steps:
         yield f"v{version} fits", tell(topic, batch(Row(value=b"x" * 200)))
         yield f"v{version} just fits", tell(topic, batch(Row(value=b"x" * 229)))
         yield f"v{version} just not", tell(topic, batch(Row(value=b"x" * 230)))
-        yield f"v{version} future", tell(plain, batch(Row(), Row(time_delta=2 * HOUR)))
+        yield f"v{version} future", tell(plain, batch(Row(), Row(time_delta=2 * HOUR), first_time=fresh))
         yield f"v{version} near future", tell(plain, batch(Row(), Row(time_delta=HOUR // 2)))
         yield f"v{version} past", tell(timed, batch(Row(), Row(time_delta=HOUR), first_time=fresh - 2 * HOUR))
         yield f"v{version} past fine", tell(timed, batch(Row(), first_time=fresh))
