@@ -12,7 +12,6 @@ import errno
 import os
 import struct
 import time
-from bisect import bisect_left
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -111,8 +110,7 @@ class DirectoryBackend:
         return self._reader.scan(start, end, reverse=reverse)
 
     def write(self, changes: Changes, offset: int, expired_below: bytes = b"", *, indivisible: bool = False) -> None:
-        keys = sorted(changes)
-        del keys[: bisect_left(keys, expired_below)]
+        keys = sorted(key for key in changes if key >= expired_below) if expired_below else sorted(changes)
         keys_max = _transaction_keys_max()
         source = None
 

@@ -30,14 +30,13 @@ class OrderedMap(Generic[T]):
         self.entries[key] = value
 
     def update(self, entries: Mapping[bytes, T]) -> None:
-        if self._sorted is not None:
-            added = [key for key in entries if key not in self.entries]
-            if len(added) * _INSERTION_COST > len(self._sorted):
-                self._sorted += added
-                self._sorted.sort()
+        if (keys := self._sorted) is not None and (added := [key for key in entries if key not in self.entries]):
+            start = bisect_left(keys, min(added))  # The keys of a new window follow all others.
+            if len(added) * _INSERTION_COST > len(keys) - start:
+                keys[start:] = sorted(keys[start:] + added)
             else:
                 for key in added:
-                    insort(self._sorted, key)
+                    insort(keys, key)
         self.entries.update(entries)
 
     def discard(self, key: bytes) -> None:
