@@ -30,7 +30,8 @@ PARTIAL_ROWS_MAX: Final = 500_000
 RUN_ROWS_MIN: Final = 128
 """Fewer rows between two late ones are added faster one by one than in columns."""
 RUNS_MAX: Final = 16
-"""How many runs wait in columns before they are merged. Each may keep the arrays of its whole batch in memory."""
+RUN_BYTES_MAX: Final = 2 * 1024 * 1024
+"""How many runs, and bytes of keys, wait in columns to be merged. Each run may keep its whole batch in memory."""
 
 
 class Partials(Struct):
@@ -145,7 +146,7 @@ class PartialAggregate(Operator):
             partials.in_columns.append(rows)
         partials.rows += len(rows)
         # The states are forwarded after the same batch as without columns, so they must be counted near the limit.
-        if len(partials.in_columns) > RUNS_MAX or self._states_at_most() >= PARTIAL_KEYS_MAX:
+        if self._has_too_many_runs() or self._states_at_most() >= PARTIAL_KEYS_MAX:
             self._merge_columns()
         if partials.held and self._states_at_most() >= PARTIAL_KEYS_MAX:
             self._leave_columns()
@@ -172,6 +173,10 @@ class PartialAggregate(Operator):
             return None
         _, from_ms, until_ms = self._enter_pane(timestamp)
         return range(from_ms, until_ms)
+
+    def _has_too_many_runs(self) -> bool:
+        later = self._partials.in_columns[1:]
+        return len(later) >= RUNS_MAX or sum(key.nbytes for run in later for key in run.keys) > RUN_BYTES_MAX
 
     def _states_at_most(self) -> int:
         return len(self._partials.held) + sum(map(len, self._partials.in_columns))

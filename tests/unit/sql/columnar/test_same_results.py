@@ -206,6 +206,25 @@ def test_avro_times_in_milliseconds_are_read_in_columns(avro_type: str, logical_
     assert batches
 
 
+def test_long_keys_do_not_wait_in_columns_for_each_row(monkeypatch: pytest.MonkeyPatch) -> None:
+    choose_path(monkeypatch, in_columns=True)
+    pa = pytest.importorskip("pyarrow")
+    (query,) = CommandLog(
+        "CREATE STREAM s (word STRING) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON');"
+        "CREATE TABLE r AS SELECT word, COUNT(*) FROM s GROUP BY word;"
+    ).catalog.queries.values()
+    topology = Topology("q")
+    build_query(query, topology, Environment(schemas=Schemas(None), on_error=pytest.fail, on_warning=print))
+    (task,) = (task for task in LocalRun(topology, 1, lambda _: None).tasks if "s" in task.topology.topics)
+    before = pa.total_allocated_bytes()
+    for start in range(0, 3000, 300):
+        offsets = list(range(start, start + 300))
+        task.add(Input("s", [None] * 300, [b'{"word":"%s"}' % (b"x" * 5000)] * 300, offsets, offsets, start + 300))
+        task.process(300, lags=True)
+        assert pa.total_allocated_bytes() - before < 5_000_000
+    assert task.decoded_in_columns == 3000
+
+
 def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "") -> None:
     """Give each record a batch of its own, so that no other one sends it down the general path."""
     columns = ", ".join(f"{name} {data_type}" for name, data_type in COLUMNS.items())
