@@ -1,6 +1,7 @@
 """With a process for each session, the limits hold for statements that DuckDB does not end, and the session goes on."""
 
 import logging
+import os
 import pickle
 import signal
 import socket
@@ -112,3 +113,15 @@ def test_only_data_goes_to_another_process(serve, caplog):
     assert pickled_connect(partial(connect, "a:1", config={"oauth_cb": fails_with})) is None
     with caplog.at_level(logging.WARNING), serve():
         assert "sessions run in this process" in caplog.text
+
+
+def test_a_session_logs_through_the_handlers_and_levels_of_the_program(served, orders, caplog):
+    def of_sessions():
+        return [record for record in caplog.records if record.process != os.getpid()]
+
+    with served.connect() as client:
+        client.execute(f"SELECT id FROM {orders}")
+    assert not of_sessions()
+    with caplog.at_level(logging.DEBUG), served.connect() as client:
+        client.execute(f"SELECT id FROM {orders}")
+        wait_until(of_sessions, seconds=60, what="a record of the session's process")

@@ -18,6 +18,7 @@ from ottla.analytics.postgres.cancellation import Cancellation
 from ottla.analytics.postgres.channel import Channel, Disconnected
 from ottla.analytics.postgres.errors import FatalError, PostgresError, SqlState
 from ottla.analytics.postgres.executor import Executor
+from ottla.analytics.postgres.processes import logs
 from ottla.analytics.postgres.processes.state import (
     CANCEL,
     ENDED,
@@ -40,11 +41,12 @@ class SessionProcess:
         self._watchdog = watchdog
         self._setup: Setup = gateway.recv()
         self._state: SessionState = gateway.recv()
+        self._reporting = threading.RLock()
+        logs.forward(gateway.recv(), self._report)
         self._channel = Channel(_receive_socket(gateway), send_timeout_ms=self._setup.send_timeout_ms)
         self._channel.put_buffers(self._state.buffers)
         self._cancellation = Cancellation()
         self._ceiling = MemoryCeiling(self._setup.query_bytes_max)
-        self._reporting = threading.Lock()
 
     def run(self) -> NoReturn:
         self._watchdog.start(self._check)
@@ -77,8 +79,7 @@ class SessionProcess:
         while self._gateway.poll():
             self._gateway.recv()
             self._cancellation.cancel("user request")
-            with self._reporting:
-                self._gateway.send(CANCEL)
+            self._report(CANCEL)
         if self._channel.has_hung_up():
             self._exit(ENDED)
         self._cancellation.enforce()
@@ -107,6 +108,10 @@ class SessionProcess:
             if is_frozen:
                 self._channel.end_with(error)
             self._exit(ENDED)
+
+    def _report(self, report: object) -> None:
+        with self._reporting:
+            self._gateway.send(report)
 
     def _exit(self, report: SessionState | str) -> NoReturn:
         with self._reporting:

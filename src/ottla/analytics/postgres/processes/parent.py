@@ -1,5 +1,6 @@
 """Starts the processes of sessions, and passes a session on when its process has to end."""
 
+import logging
 import shutil
 import socket
 import subprocess
@@ -12,6 +13,7 @@ from typing import Final
 
 from ottla.analytics.postgres.channel import Channel
 from ottla.analytics.postgres.errors import FatalError, SqlState
+from ottla.analytics.postgres.processes import logs
 from ottla.analytics.postgres.processes.state import CANCEL, ENDED, SessionState, Setup
 from ottla.runtime.children import module_command
 
@@ -53,10 +55,14 @@ class Child:
             with self._sending:
                 self._pipe.send(setup)
                 self._pipe.send(state)
+                self._pipe.send(logs.levels())
                 socket.send_fds(self._socket, [b"\0"], [channel.fileno()])
                 self._has_session = True
-            while (report := self._pipe.recv()) == CANCEL:
-                self._cancelled.set()
+            while (report := self._pipe.recv()) == CANCEL or isinstance(report, logging.LogRecord):
+                if report == CANCEL:
+                    self._cancelled.set()
+                else:
+                    logs.emit(report)
         except (EOFError, OSError):
             self.kill()
             message = f"the process of the session ended unexpectedly, with status {self._process.wait()}"
