@@ -77,3 +77,50 @@ SELECT (t).id, (t).word::text FROM sales t ORDER BY 1
 -- Checked values
 SELECT lag(n) OVER (ORDER BY stamp::timestamptz), rank() OVER (PARTITION BY stamp::date ORDER BY n::int) FROM (VALUES ('2024-01-01T10:00:00Z', '10'), ('2024-01-01T10:30:00+01:00', '9')) t(stamp, n) ORDER BY n
 SELECT format('%I', a), format('%I', b), n > 1.5 FROM (VALUES ('x', 'y')) t(a, b), (SELECT NULL::int + NULL AS n) u
+-- Computed arguments, large numbers and zones
+SELECT round(1.2345, 1 + 1), trunc(1.2345, 4 / 2), round(1.2345, CASE WHEN true THEN 2 ELSE 1 END), pg_size_pretty(10239::bigint), pg_size_pretty(10752::bigint), pg_size_pretty(-20000000000), pg_size_pretty(10485248::bigint)
+SELECT round(x, n), trunc(x, n), round(15, n) FROM (VALUES (-12.555), (0.5)) a(x), (VALUES (-1), (0), (2), (9), (NULL)) b(n) ORDER BY x, n
+SELECT 100000000000000000000000 / 10, 1234567890123456789 / 0.001, 1.0 / 4, avg(x), CASE WHEN true THEN sum(x) ELSE 0.5 END FROM (VALUES (100000000000000000000000.5)) t(x)
+SELECT 1000000000000000000000000000000 / 4, sum(x) / 1 FROM (VALUES (1.5)) t(x)
+SELECT format(f, 'a b', true), format(f || '', NULL || 'x', 1.5) FROM (VALUES (1, '%s and %s'), (2, '%2$-4s|%1$5L|%%|%I'), (3, ''), (4, NULL), (5, 'x{')) t(n, f) ORDER BY n
+SELECT regexp_replace('Éb c.d', p, r, f), 'éb c' ~ p, substring('éb c' FROM p), regexp_like('B', p, 'i') FROM (VALUES (1, '\w+'), (2, '[[:alpha:].]'), (3, '^\s*É'), (4, '(?i)B'), (5, '(b|c)'), (6, 'b (\S)'), (7, ''), (8, NULL)) a(n, p), (VALUES (1, '<\&>', 'g'), (2, '\\', ''), (3, '', 'gi'), (4, NULL, ''), (5, '\x', NULL)) b(m, r, f) ORDER BY n, m
+SELECT 'a.c' SIMILAR TO p, regexp_split_to_array('a, b', s) FROM (VALUES (1, 'a.%', ',\s*'), (2, '(a|b)_[a-c]', ' '), (3, '.%', 'x'), (4, NULL, NULL)) t(n, p, s) ORDER BY n
+SELECT regexp_replace('https://x', '^(http://|https://)', ''), regexp_replace('www.a.b', '^(www\.|web\.)', ''), substring('a.b' FROM 'a|a\.'), substring('(ab' FROM '\(a|b')
+SELECT date_trunc(f, t), date_part(f, t), date_part(f, t::timestamptz), date_part(f, INTERVAL '14 months 1.5 seconds') FROM (VALUES ('month'), ('second'), ('century'), ('milliseconds'), ('year')) a(f), (VALUES (TIMESTAMP '2000-03-04 05:06:07.25')) b(t) ORDER BY f
+SELECT date_part(f, DATE '2024-01-02'), date_part(lower('EPOCH'), TIME '01:00:00.5') FROM (VALUES ('epoch'), ('dow'), ('julian')) t(f) ORDER BY f
+SELECT zone, TIMESTAMPTZ '2024-07-01 10:00Z' AT TIME ZONE zone, date_trunc('day', TIMESTAMPTZ '2024-07-01 22:30Z', zone) FROM unnest('{HST,PST,PDT,MST,MDT,CST,CDT,EST,EDT,utc,GMT,UCT,WET,Z,BST,CET,MET,CEST,EET,EEST,JST,Japan,Zulu,GB,EST5EDT}'::text[]) zone ORDER BY 1
+SELECT '2024-07-01 10:00 EST'::timestamptz, '2024-07-01 10:00:00.5 cet'::timestamptz, '2024-07-01 10:00 utc'::timestamptz, '2024-07-01 10:00 PST'::timestamp, 'abcd'::char(3), CAST(12 AS character(2))
+-- JSON as it is written, the text of jsonb, and containment
+SELECT d ->> 'a', d -> 'b' ->> 'c', (d -> 'l')::text, d -> 'l' ->> -1, d #>> '{b}', d ->> 'n', d #>> '{l,1,x}', d ->> '$.a' FROM (VALUES ('{"a": 1, "b": {"c": "x" , "c" : [ 1.10 ]}, "$.a": 0, "\u0061": "[2,", "l": [1e2, {"x": {}}, [ ]], "n": 12345678901234567890.120}'::json)) t(d)
+SELECT '{"bb":1.5,"a":[null,true,"s,:",{"é":1,"zz":{},"z":[]}],"c":1e2,"a ":"n","bb":-0.25,"":12345678901234567890.12}'::jsonb::text, 'null'::jsonb::text, '"x"'::jsonb::text, NULL::jsonb::text, '[1.0, 10]'::jsonb = '[1, 1e1]', '{"a":1}'::jsonb -> 'a' = '1.0', '{"a":{"b":1,"c":2}}'::jsonb ->> 'a'
+SELECT jsonb_object_keys('{"bb":1,"c":2,"c":3}'::jsonb), json_array_elements_text('[{"a": 1}, 1.50]')
+SELECT * FROM json_each_text('{"a": [1, 2], "b": null, "c": "x"}')
+SELECT json_build_object('a', 1, 'b', ARRAY[1, NULL])::text, jsonb_build_object('bb', 1, 'c', NULL)::text, json_build_array(1, 'a', NULL)::text, json_build_object()::text, json_build_array()::text, to_jsonb(ARRAY[1, 2])::text, to_json('{"a": 1}'::json)::text, json_agg(x)::text, jsonb_agg(x)::text, json_object_agg(x, x)::text, jsonb_object_agg(x, x)::text FROM (VALUES (1), (2)) t(x)
+SELECT row_to_json(t)::text, to_jsonb(t) ->> 'z' FROM (SELECT TIMESTAMP '2024-01-01 10:00' a, TIMESTAMPTZ '2024-07-01 10:00Z' z, '2024-01-01 10:00:00'::text s, NULL::timestamp n, INTERVAL '1 month' i, '\x0022'::bytea b) t
+SELECT a::jsonb @> b::jsonb, a::jsonb <@ b::jsonb FROM unnest(ARRAY['1', '"1"', 'null', '[]', '{}', '[1, [2, 3]]', '[[3]]', '[1.0]', '{"a": {"b": [1, {"c": null}]}, "d": 1}', '{"a": {"b": [{}]}}', '{"b": [1]}', '{"a": {"b": 1}}', NULL]) WITH ORDINALITY x(a, n), unnest(ARRAY['1', '[]', '{}', '[3]', '[[3], 1, 1]', '{"d": 1.0}', '{"a": {"b": [{"c": null}]}}', '{"a": {"b": [1]}}', '{"c": null}', NULL]) WITH ORDINALITY y(b, m) ORDER BY n, m
+SELECT '{"a": 1}'::jsonb @> '{"a": 1}', '["x"]'::jsonb @> '"x"', '{}'::jsonb @> '{}', '{"a": 1}' <@ '{"a": 1, "b": 2}'::jsonb
+SELECT k, d FROM (VALUES (2, '1'::jsonb), (1, '2')) t(k, d) ORDER BY k
+SELECT json_agg(t)::text FROM (VALUES (1, TIMESTAMP '2024-01-01'), (2, NULL)) t(a, b)
+SELECT d::jsonb @> '{"a": 1.0, "s": "é"}', d::jsonb @> '{"0": null}', d::jsonb -> 'o' ->> 'k', d::jsonb #>> '{o}', d::jsonb ? 's' FROM unnest(ARRAY['{"a": 2, "a": 1, "s": "\u00e9", "o": {"k":[1,2], "": 0}}', '[null]', '{"0": null}', '1', NULL]) WITH ORDINALITY t(d, n) ORDER BY n
+-- Intervals, LIKE ANY, subscripts and the clock
+SELECT sum(x), avg(x), sum(x) FILTER (WHERE false), sum(-x), sum(x) FILTER (WHERE x < INTERVAL '0 days') FROM (VALUES (INTERVAL '1 year -3 days 04:05:06.5'), (INTERVAL '-1 month 40 days -25 hours'), (INTERVAL '-1 microsecond'), (NULL)) t(x)
+SELECT sum(x) OVER (ORDER BY x), avg(x) OVER (ORDER BY x) FROM (VALUES (INTERVAL '1 day'), (INTERVAL '1 month')) t(x)
+SELECT make_interval(), make_interval(1, 2, 3, 4, 5, 6, 7.5), make_interval(days => n), make_interval(1, secs => -0.25, mins := n) FROM (VALUES (1), (NULL)) t(n)
+SELECT w LIKE ANY (ARRAY['a%', '%\_']), w NOT LIKE ALL ('{a%,NULL}'), w ILIKE SOME (SELECT upper(p) FROM unnest('{a_,x}'::text[]) p), w LIKE ALL ('{}'), w NOT ILIKE ANY (ARRAY[w, 'AB']) AND true, w LIKE ANY (NULL::text[]) FROM (VALUES ('ab'), ('b_'), ('c'), (NULL)) t(w) ORDER BY w
+SELECT (ARRAY[ARRAY[1, 2], ARRAY[3, 4]])[2][1], (ARRAY[n, 2])[1 + 1], ARRAY[n]::text FROM (VALUES (1)) t(n)
+SELECT now() = current_timestamp, now()::date = current_date, now()::timestamp = localtimestamp, now()::time = localtime
+-- The columns of joins
+SELECT * FROM (SELECT 2 z, 1 a, 7 c) x NATURAL FULL JOIN (VALUES (7, 3, 1), (8, 4, 5)) y(c, b, a) ORDER BY a
+WITH x AS (SELECT 2 z, 1 a), y AS (SELECT * FROM x NATURAL JOIN (SELECT 1 a, 3 b) w) SELECT *, 0 FROM y JOIN x USING (z) JOIN (SELECT 1 a) v ON true, unnest(ARRAY[y.a]) u
+WITH s AS (SELECT 2 z, 1 a), r AS (SELECT 3 b, 1 a) SELECT * FROM (SELECT 9 n) m, s RIGHT JOIN r USING (a) WHERE EXISTS (SELECT * FROM s q JOIN (SELECT m.n, 1 a) p USING (a), r)
+-- Other operands of a query that has jsonb
+SELECT jsonb_object_keys(x::jsonb) k FROM (VALUES ('{"b":1,"a":2}')) t(x) ORDER BY k
+SELECT generate_series(1,2) g, '1'::jsonb ORDER BY 1 DESC
+SELECT n > '1.5', d BETWEEN '2024-01-01' AND '2025-01-01', r > 0.1, '1'::jsonb FROM (VALUES (1.51, date '2024-02-01', 0.1::real)) t(n, d, r)
+SELECT json_typeof(' 1 '), ' "x" '::json #>> '{}', ' null '::json #>> '{}', ' 1 '::jsonb::text
+SELECT jsonb_strip_nulls('{"a":null,"b":1}')::text, json_strip_nulls('{"a":null, "b":1}')::text, jsonb_extract_path_text('{"a":{"b":1}}', 'a'), jsonb_extract_path('{"a":{"b":1}}', 'a')::text
+SELECT * FROM jsonb_each_text('{"bb":1,"c":{"x":1},"c":[1,2]}')
+SELECT '{"a":1}'::jsonb IN ('{"a": 1}', '2'), '"a"'::jsonb = '"a"', '{"a":1}'::jsonb -> 'a' IN ('1.0')
+-- Precisions
+SELECT t::timestamp(2), CAST(t AS timestamp(4)), '2024-01-01 10:00:00.55'::timestamp(1) FROM unnest('{2024-01-01 10:00:00.995,1999-01-01 10:00:00.00505,infinity,NULL}'::text[]) t ORDER BY 1
+SELECT sum(x / 1.0), max(x / 1.0 * 1000) FROM (VALUES (90000000000000000000), (90000000000000000000)) t(x)

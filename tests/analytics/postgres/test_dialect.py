@@ -1,9 +1,11 @@
 """A query gets PostgreSQL's answer from the gateway, or an error. What only DuckDB knows keeps working."""
 
+import json
 import re
 from decimal import Decimal
 from pathlib import Path
 from random import Random
+from unittest.mock import Mock
 
 import duckdb
 import pytest
@@ -14,15 +16,17 @@ from analytics.postgres.serving import fails_with, psycopg
 from analytics.postgres.shared_names import shared_calls
 from harness import seeds
 from harness.tables import each_row
+from ottla.analytics.postgres import translator
 from ottla.client.sync import Producer
 from ottla.formats import AvroSerializer
 
 SOAK = [pytest.mark.soak, pytest.mark.timeout(3600)]
+PARTS = range(4)
 LINES = Path(__file__).with_name("same_answers.sql").read_text(encoding="utf-8").splitlines()
 # These describe the server, so the answers cannot be the same.
 ABOUT_THE_SERVER = re.compile(r"has_\w+_privilege|current_schemas")
-# docs/reference/analytics.md lists these differences.
-KNOWN_DIFFERENCES = re.compile(r"[<>]=? jsonb jsonb|->>? jsonb int4|#>> jsonb? text\[\]|array_agg \w+\[\]|avg interval")
+# An array of arrays has the type json, as docs/reference/analytics.md says.
+KNOWN_DIFFERENCES = re.compile(r"array_agg \w+\[\]")
 
 
 @pytest.fixture(scope="module")
@@ -87,9 +91,9 @@ def test_a_keyword_that_only_duckdb_reserves_is_a_name(both):
         client.execute("SELECT 1 AS a QUALIFY 2 3")
 
 
-@pytest.mark.parametrize("count", [50, pytest.param(2000, marks=SOAK)])
-def test_generated_statements_have_the_same_answers(both, sales, count):
-    rng = Random(seeds.seed())
+@pytest.mark.parametrize(("count", "part"), [(50, 0), *(pytest.param(500, part, marks=SOAK) for part in PARTS)])
+def test_generated_statements_have_the_same_answers(both, sales, count, part):
+    rng = Random(seeds.seed(part))
     differences = []
     refusals = []
     answered = 0
@@ -108,16 +112,16 @@ def test_generated_statements_have_the_same_answers(both, sales, count):
     assert len(refusals) <= 2 + count // 100, "\n".join(refusals)
 
 
-@pytest.mark.parametrize("count_max", [100, pytest.param(10_000, marks=SOAK)])
-def test_each_name_that_both_have_agrees_or_is_refused(both, count_max):
+@pytest.mark.parametrize("part", [None, *(pytest.param(part, marks=SOAK) for part in PARTS)])
+def test_each_name_that_both_have_agrees_or_is_refused(both, part):
     rng = Random(seeds.seed())
     calls = [call for call in shared_calls(both[1]) if not ABOUT_THE_SERVER.fullmatch(call.name)]
     calls = [call for call in calls if not KNOWN_DIFFERENCES.fullmatch(str(call))]
-    calls = rng.sample(calls, min(len(calls), count_max))
+    calls = rng.sample(calls, 100) if part is None else calls[part :: len(PARTS)]
     differences = []
     answered = 0
     for call in calls:
-        answers = list(compared(call, call.arguments(rng, 16 if count_max == 100 else 60), *both))
+        answers = list(compared(call, call.arguments(rng, 16 if part is None else 60), *both))
         answered += bool(answers)
         differences += [f"{statement}\n  {found}" for statement, found in answers if found]
     assert not differences, "\n".join(differences)
@@ -146,30 +150,42 @@ def compared(call, rows, client, real):
         ("'01/02/03'::date", "22000", "YYYY-MM-DD"),
         ("current_date > '01/02/03'", "22000", "YYYY-MM-DD"),
         ("'2024-01-01 10:00 PM'::timestamp", "22000", "24 hours"),
-        ("now() > '2024-07-01 10:00 CET'", "22000", "offset"),
+        ("now() > '2024-07-01 10:00 IST'", "22000", "offset"),
         ("substring('ab' FROM 'a?(ab)?')", "0A000", "regexp_extract"),
         ("substring('abcd' FROM '(a|ab)(c|bcd)')", "0A000", "regexp_extract"),
         ("'{{1},{2}}'::int[]", "22P02", "one dimension"),
-        ("'a'::char(3)", "0A000", "rpad"),
-        ("now()::timestamp(2)", "0A000", "0, 3 or 6"),
+        ("'a'::char(3)", "22000", "rpad"),
         ("INTERVAL '1-2'", "0A000", "1 year 2 days"),
-        ("now() AT TIME ZONE 'CET'", "22000", "Europe/Oslo"),
+        ("now() AT TIME ZONE 'UTC+3'", "22000", "Europe/Oslo"),
         ("to_char(now(), 'RM')", "0A000", "strftime"),
         ("format('%d', 1)", "0A000", "%s"),
-        ("format(lower('%S'), 1)", "0A000", "literal"),
+        ("format(lower('%D'), 1)", "22000", "%s"),
+        ("regexp_replace('ab', lower('A|AB'), '')", "22000", "literal"),
+        ("regexp_replace('ab', lower('A?(AB)?'), '')", "22000", "literal"),
+        ("regexp_replace('ab', lower('A+?.*'), '')", "22000", "literal"),
         ("regexp_matches('a', 'a')", "0A000", "regexp_match"),
         (r"'a' ~ '\ya'", "0A000", "boundary"),
-        (r"'a' ~ lower('\B')", "22000", "computed"),
+        (r"'a' ~ lower('\Y')", "22000", "computed"),
         (r"substring('ab' FROM 'a|\w+')", "0A000", "regexp_extract"),
         ("substring('aab' FROM 'a+?(.*)')", "0A000", "greedy"),
-        ("'[10]'::jsonb -> 0 > '9'", "0A000", "->>"),
-        ("'{}'::jsonb @> '{}'", "22000", "->>"),
+        ("'[10]'::jsonb -> 0 > '9'", "22000", "->>"),
+        *((f"{item} FROM (SELECT '1'::jsonb) t(d) ORDER BY {key}", "22000", "->>") for item in "d*" for key in "d1"),
+        ("'1'::jsonb UNION SELECT '2'::jsonb ORDER BY 1", "22000", "->>"),
+        ("rank() OVER (ORDER BY d) FROM (SELECT to_jsonb(1)) t(d)", "22000", "->>"),
+        ("d -> 0 FROM (SELECT '1'::jsonb) t(d)", "22000", "cast"),
+        ("unnest(ARRAY[ARRAY[1]])", "22000", "list()"),
+        ("(array_agg(ARRAY[1]))[1]", "22000", "list()"),
+        ("(1, 2)::text", "22000", "to_json"),
+        ('"A" FROM (SELECT 1 AS a, 2 AS "A") t', "0A000", "only in case"),
+        ("x / 3 FROM (VALUES (1e-9), (100000000000000000000000)) t(x)", "22000", "float"),
+        ("make_interval(1, years => 1)", "42883", "mins"),
+        ("format_type(x, NULL) FROM range(1) t(x), ORDERS", "0A000", "of a column"),
         ("'{}'::jsonb || '{}'::jsonb", "22000", "json_merge_patch"),
     ],
 )
-def test_refusals_say_why(client, expression, state, words):
+def test_refusals_say_why(client, orders, expression, state, words):
     with fails_with(state, match=re.escape(words)):
-        client.execute(f"SELECT {expression}")
+        client.execute(f"SELECT {expression}".replace("ORDERS", orders))
 
 
 def test_errors_do_not_quote_the_translation(client):
@@ -198,6 +214,18 @@ def test_parameters_mean_what_literals_mean(both):
         ("SELECT max(COLUMNS('^id$')) // 2, sum(COLUMNS('^id$')) / 1 FROM ORDERS", (2**52, 2**53 + 1)),
         ("SELECT paid, count(*) / 1, sum(len(sizes)) FROM ORDERS WHERE paid GROUP BY ALL", (True, 1, 2)),
         ("SELECT address::text, counts::text FROM ORDERS WHERE paid", ('{"city":"Oslo"}', '{"a":1}')),
+        (
+            "SELECT concat(*COLUMNS(*)), concat_ws('-', 0, *COLUMNS(*)) FROM (SELECT 1 a, true b)",
+            ("1t", "0-1-t"),
+        ),
+        ("SELECT format(f, 1), regexp_replace('a.', '.', '', 'l') FROM (SELECT '{:02d}' f)", ("01", "a")),
+        ("SELECT {ab: 1}['a' || 'b'], (1, 2)[1 + 1], unnest([[1]]), ARRAY[1]", (1, 2, [1], [1])),
+        (r"SELECT * SIMILAR TO 'a.', * LIKE 'b\_%' FROM (SELECT 1 ab, 2 b_c, 3 bc)", (1, 2)),
+        ("SELECT generate_series, unnest FROM generate_series(1, 1) g, unnest([2]) u", (1, 2)),
+        (
+            """SELECT d ->> '$.a[*]', d ->> ['$.a[0]'], d -> 'a' = '[1,2]' FROM (SELECT '{"a": [1, 2]}'::JSON d)""",
+            (["1", "2"], ["1"], True),
+        ),
         ("SELECT col1, #1 FROM (VALUES (1, 2))", (2, 1)),
         ("SELECT TRY(s::int + 1), TRY(s::date), TRY(7 / 2) FROM (SELECT 'x' AS s)", (None, None, 3)),
         (
@@ -234,6 +262,55 @@ def test_what_only_duckdb_knows_keeps_working(client, orders, statement, row):
     assert client.execute(statement.replace("ORDERS", orders)).fetchall() == [row]
 
 
+def test_functions_of_the_server_can_stand_beside_a_topic(client, orders):
+    calls = "version(), current_setting(%s), current_schemas(true), has_table_privilege(current_user, 'x', 'select')"
+    for zone in ("Asia/Tokyo", "UTC"):
+        client.execute(f"SET TimeZone = '{zone}'")
+        [expected] = client.execute(f"SELECT {calls}", ["TimeZone"])
+        assert expected[1] == zone
+        assert client.execute(f"SELECT {calls} FROM {orders} WHERE paid", ["TimeZone"]).fetchall() == [expected]
+
+
+def test_json_has_the_names_of_fields_that_differ_only_in_case(client, ottla_bootstrap, make_ottla_topic):
+    renamed, plain = make_ottla_topic(partitions=1), make_ottla_topic(partitions=1)
+    documents = {renamed: {"userId": 1, "userID": 2, "l": [{"k": 3, "K": 4}]}, plain: {"userId": 5, "userID_1": 6}}
+    with Producer(ottla_bootstrap) as producer:
+        for topic, document in documents.items():
+            producer.send(topic, json.dumps({"s": document}).encode())
+    fields = "s ->> 'userID', s ->> 'userId', s ->> 'userID_1', s #>> '{l,0,K}', s ? 'userID', s @> '{\"userID\": 2}'"
+    assert client.execute(f"SELECT {fields} FROM {renamed}").fetchall() == [("2", "1", None, "4", True, True)]
+    for topic, document in documents.items():
+        [row] = client.execute(f"SELECT s, s::json, s::jsonb, to_json(s), s::text::json FROM {topic}")
+        assert row == (document,) * 5
+
+
+def test_now_is_the_start_of_the_transaction(client):
+    clock = "SELECT now(), current_timestamp, localtimestamp"
+    with client.transaction():
+        first = client.execute(clock).fetchall()
+        assert client.execute(clock).fetchall() == first
+        assert client.execute(f"{clock} FROM pg_database").fetchall() == first
+    assert client.execute(clock).fetchall() > first
+
+
+def test_a_prepared_statement_is_translated_again_only_for_another_pattern(client, monkeypatch):
+    statement = "SELECT %s::int / 2, regexp_replace('abc', %s, '')"
+    assert client.execute(statement, [1, "a"], prepare=True).fetchall() == [(0, "bc")]
+    translate = Mock(wraps=translator.translate)
+    monkeypatch.setattr(translator, "translate", translate)
+    assert client.execute(statement, [7, "a"], prepare=True).fetchall() == [(3, "bc")]
+    assert not translate.called
+    assert client.execute(statement, [7, "b"], prepare=True).fetchall() == [(3, "ac")]
+    assert translate.called
+
+
+def test_a_large_quotient_costs_only_its_own_query_places(client):
+    statement = "SELECT %s::numeric(30, 0) / 3"
+    for dividend, places in [(1, 18), (3 * 10**24, 12), (1, 18)]:
+        [(quotient,)] = client.execute(statement, [Decimal(dividend)], prepare=True)
+        assert (float(quotient), quotient.as_tuple().exponent) == (pytest.approx(dividend / 3), -places)
+
+
 def test_deep_expressions_are_answered(client):
     """With a copy of the operand in each cast, forty would not end. A sum is as deep as it is long."""
     casts = client.execute(f"SELECT x{'::numeric' * 40}, {' + '.join(['x'] * 300)} FROM (VALUES (1.5)) t(x)")
@@ -252,6 +329,7 @@ def test_translated_conditions_still_limit_what_is_fetched(client, orders):
     "condition",
     [
         "_timestamp > '2026-01-01 00:00:00+01'",
+        "_timestamp < now() AND '1'::jsonb IS NOT NULL",
         "_timestamp BETWEEN '2026-01-01T00:00:00-05:00' AND '2126-01-01 00:00:00 Europe/Oslo'",
     ],
 )

@@ -2,6 +2,7 @@
 
 from collections.abc import Sequence
 from contextlib import suppress
+from datetime import datetime
 from typing import assert_never
 
 import duckdb
@@ -36,7 +37,13 @@ class Executor:
         self.variables = variables
         self.transaction = Transaction(variables)
         self.namespace = Namespace()
-        self._topics = Topics(connection, variables, self.namespace.free_bytes)
+        self._topics = Topics(
+            connection,
+            variables,
+            free_bytes=self.namespace.free_bytes,
+            transaction_start=self._transaction_start,
+            ask_catalog=self._ask_catalog,
+        )
         self._catalog = Catalog(self._topics, variables, cancellation, process_id)
         self._last_described: dict[str, list[Field]] = {}
         self.backends: list[Backend] = [self._topics, self._catalog]
@@ -159,6 +166,12 @@ class Executor:
     def close(self) -> None:
         self.namespace.close_portals()
         self._catalog.close()
+
+    def _transaction_start(self) -> datetime:
+        return self.transaction.start()
+
+    def _ask_catalog(self, text: str, arguments: Sequence[Argument]) -> Rows:
+        return self._catalog.run(text, arguments)
 
     def _parse(self, tokens: list[Token]) -> Query:
         """Parse with DuckDB's keywords, and failing that with only those of PostgreSQL."""

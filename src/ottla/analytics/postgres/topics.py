@@ -3,39 +3,42 @@
 import re
 from collections import Counter
 from collections.abc import Callable, Sequence
-from functools import partial
-from typing import Final
+from datetime import datetime
+
+import duckdb
+import pyarrow as pa
 
 from ottla.analytics.connection import Connection
 from ottla.analytics.database import Column, literal
-from ottla.analytics.postgres.dialect.functions import Macros
-from ottla.analytics.postgres.dialect.names import with_column_names
-from ottla.analytics.postgres.dialect.translation import translate
-from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.field_names import FieldNames
+from ottla.analytics.postgres.dialect.clock import Clock
+from ottla.analytics.postgres.dialect.functions import PLACES, Macros
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.settings import DATABASE
-from ottla.analytics.postgres.statements.tokens import substitute
-from ottla.analytics.postgres.statements.trees import Parser, find, transform
+from ottla.analytics.postgres.statements.trees import Parser
+from ottla.analytics.postgres.translator import Translator
 from ottla.analytics.postgres.values.arguments import Argument
 from ottla.analytics.postgres.values.types import Field, field_of
 from ottla.analytics.postgres.variables import Variables
 from ottla.analytics.result import Result
 
-_EXPLAIN: Final = re.compile(r"(explain\s+(analyze\s+)?)?", re.IGNORECASE)
-# DuckDB has these too, but they describe its own database, or return a constant.
-_SERVER_FUNCTIONS: Final = re.compile(
-    r"pg_(?!typeof$|sleep$)\w+|has_\w+_privilege|inet_\w+_(addr|port)|(col|obj|shobj)_description"
-    r"|version|format_type|txid_current|current_(query|schemas|setting)"
-)
-
 
 class Topics:
     """Implements ``Backend``. The connection runs one query at a time, while a session can have many open portals."""
 
-    def __init__(self, connection: Connection, variables: Variables, free_bytes: Callable[[], int]) -> None:
+    def __init__(
+        self,
+        connection: Connection,
+        variables: Variables,
+        *,
+        free_bytes: Callable[[], int],
+        transaction_start: Callable[[], datetime],
+        ask_catalog: Callable[[str, Sequence[Argument]], Rows],
+    ) -> None:
         self._connection = connection
         self._variables = variables
         self.free_bytes = free_bytes
+        self.transaction_start = transaction_start
         self._streaming: Rows | None = None
         self._zone = ""
         names = {"current_catalog": DATABASE, "current_database": DATABASE, "current_schema": "public"}
@@ -43,9 +46,10 @@ class Topics:
             ("current_role", "current_user", "session_user", "user"), variables.get("session_authorization")
         )
         for function, name in names.items():
-            connection.database.execute(f'CREATE MACRO "{function}"() AS {literal(name)}')
-        self._parser = Parser(connection.database)
-        self._macros = Macros(lambda statement: connection.database.execute(statement).fetchall())
+            self._execute(f'CREATE MACRO "{function}"() AS {literal(name)}')
+        self._translator = Translator(Parser(connection.database), ask_catalog, self.describe)
+        self._macros = Macros(self._execute)
+        self._clock = Clock(self._execute)
 
     def names(self) -> list[str]:
         return self._connection.topics()
@@ -54,39 +58,49 @@ class Topics:
         return _fields(self._idle_connection().columns(topic, latest))
 
     def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
-        return _fields(self._idle_connection().describe(*self._translated(text, arguments)))
+        connection = self._idle_connection()
+        query, values = self._translator.translate(text, arguments)
+        self._macros.use_places(PLACES[0])
+        self._macros.create_for(query)
+        return _fields(connection.describe(query, values))
 
     def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
+        """A query whose first rows overflow a decimal runs again, with fewer places for quotients and means."""
+        self._idle_connection()
+        query, values = self._translator.translate(text, arguments)
+        self._clock.set(self.transaction_start())
         warnings: list[str] = []
         self._connection.warn = warnings.append
-        result = self._idle_connection().sql(*self._translated(text, arguments))
-        _fields(result.columns)  # Refuse an unsupported type before reading.
-        batches = result.batches()  # This can widen the columns.
-        new_warnings = _Warnings(result, warnings)
-        self._streaming = Rows(_fields(result.columns), batches, new_warnings=new_warnings, close=result.close)
-        return self._streaming
+        for places in PLACES[:-1]:
+            try:
+                return self._start(query, values, places, warnings)
+            except (duckdb.ConversionException, duckdb.OutOfRangeException) as error:
+                if not _needs_fewer_places(error, places) or not self._macros.has_places(query):
+                    raise
+        return self._start(query, values, PLACES[-1], warnings)
 
     def interrupt(self) -> None:
         self._connection.interrupt()
 
-    def _translated(self, text: str, arguments: Sequence[Argument]) -> tuple[str, dict[str, object]]:
-        """Return the query for DuckDB, and the values of the parameters that it uses. The connection must be idle."""
-        text, values = _with_casts(text, arguments)
-        prefix = _EXPLAIN.match(text)
-        assert prefix is not None
-        tree = self._parser.parse(text[prefix.end() :])
-        assert tree is not None
-        if tree.get("from_table", {}).get("show_type") == "SHOW_SPECIAL":
-            return text, values  # DuckDB cannot turn SHOW TABLES back into text.
-        tables = {id(table["function"]) for table in find(tree, "TABLE_FUNCTION")}
-        for call in find(tree, "FUNCTION"):
-            if id(call) not in tables and _SERVER_FUNCTIONS.fullmatch(name := call["function_name"].lower()):
-                raise unsupported(f"{name}() outside a query of the catalog")
-        tree = translate(transform(tree, partial(with_column_names, source=text)), self._parser, values)
-        body = self._parser.text(tree)
-        self._macros.create_for(body)
-        used = {parameter["identifier"] for parameter in find(tree, "VALUE_PARAMETER")}
-        return prefix[0] + body, {number: values[number] for number in used}
+    def _start(self, query: str, values: dict[str, object], places: int, warnings: list[str]) -> Rows:
+        """Start again whenever binding or reading shows that the macros lack the names of fields."""
+        self._macros.use_places(places)
+        while True:
+            self._macros.create_for(query)
+            result = self._connection.sql(query, values)
+            _fields(result.columns)  # Refuse an unsupported type before reading.
+            if not self._macros.use_field_names(result.field_names):
+                batches = result.batches()  # This can widen the columns.
+                if not self._macros.use_field_names(names := result.field_names):
+                    break
+            result.close()
+        named = (_with_own_names(batch, names) for batch in batches) if names.structs else batches
+        new_warnings = _Warnings(result, warnings)
+        self._streaming = Rows(_fields(result.columns), named, new_warnings=new_warnings, close=result.close)
+        return self._streaming
+
+    def _execute(self, statement: str) -> None:
+        self._connection.database.execute(statement).fetchall()
 
     def _idle_connection(self) -> Connection:
         if self._streaming is not None:
@@ -111,19 +125,19 @@ class _Warnings:
     def __call__(self) -> list[str]:
         new = Counter(self._result.skipped) - self._reported
         self._reported += new
-        warnings, self._unreported = self._unreported, ()
+        warnings, self._unreported = dict.fromkeys(self._unreported), ()
         return [*warnings, *(f"bad records skipped in topic {topic}: {count}" for topic, count in new.items())]
 
 
-def _with_casts(text: str, arguments: Sequence[Argument]) -> tuple[str, dict[str, object]]:
-    """Return the query with a cast around each parameter, and the values of the parameters that it uses."""
-    values: dict[str, object] = {}
+def _needs_fewer_places(error: duckdb.Error, places: int) -> bool:
+    """Return True if the error is about a sum, or a decimal with as many digits before the point as a quotient."""
+    types = re.findall(r"DECIMAL\((\d+), ?(\d+)\)", str(error))
+    is_sum = "DECIMAL(38)" in str(error) or "HUGEINT addition" in str(error)
+    return is_sum or any(int(precision) - int(scale) == 38 - places for precision, scale in types)
 
-    def use(number: int) -> str:
-        values[str(number)] = arguments[number - 1].value
-        return f"${number}"
 
-    return substitute(text, arguments, use), values
+def _with_own_names(batch: pa.RecordBatch, names: FieldNames) -> pa.RecordBatch:
+    return pa.record_batch([names.within(column) for column in batch.columns], names=batch.schema.names)
 
 
 def _fields(columns: Sequence[Column]) -> list[Field]:

@@ -1,5 +1,6 @@
 """Transaction blocks. Nothing is written, so they only scope variables and portals, and remember an error."""
 
+from datetime import UTC, datetime
 from enum import Enum
 from typing import Final, NamedTuple
 
@@ -31,8 +32,15 @@ class Transaction:
         self._variables = variables
         self._committed = variables.assignments
         self._savepoints: list[_Savepoint] = []
+        self._start: datetime | None = None
+
+    def start(self) -> datetime:
+        """Return the time of its BEGIN or of its first query."""
+        self._start = self._start or datetime.now(UTC)
+        return self._start
 
     def begin(self) -> None:
+        self.start()
         self.status = Status.OPEN
 
     def end(self, *, commit: bool) -> None:
@@ -41,6 +49,7 @@ class Transaction:
             self._committed = Assignments(kept, kept)
         self._variables.assignments = self._committed
         self._savepoints.clear()
+        self._start = None
         self.status = Status.IDLE
 
     def fail(self) -> None:

@@ -19,6 +19,7 @@ from ottla.analytics.postgres.catalog.definitions import STATEMENTS, needed_by
 from ottla.analytics.postgres.catalog.demand import Demand
 from ottla.analytics.postgres.catalog.dialect import Dialect
 from ottla.analytics.postgres.catalog.generated import RELATION_OIDS
+from ottla.analytics.postgres.dialect.clock import Clock
 from ottla.analytics.postgres.dialect.functions import Macros
 from ottla.analytics.postgres.dialect.names import with_column_names
 from ottla.analytics.postgres.errors import TOPIC_ERRORS, PostgresError, SqlState
@@ -57,6 +58,7 @@ class Catalog:
         self._loaded: dict[str, str] = {}
         self.parser = Parser(self._database)
         self._macros = Macros(self._database.execute)
+        self._clock = Clock(self._database.execute)
 
     def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
         translated = self.parser.text(self._translate(text, arguments, is_running=False))
@@ -74,6 +76,7 @@ class Catalog:
             needed.append("_relations")
         self._create(needed)
         self._load_session()
+        self._clock.set(self._topics.transaction_start())
         relations = self._load_relations() if "_relations" in needed else {}
         for name in needed:
             if name.startswith("_map_"):

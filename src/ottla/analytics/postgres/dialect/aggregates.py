@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from ottla.analytics.postgres.dialect.builder import Builder
+from ottla.analytics.postgres.dialect.builder import Builder, is_unpacked
 from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
 
 # The type of the result depends on that of the argument.
@@ -29,19 +29,19 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
         template = builder.parser.expression("list(x ORDER BY $value)", value=arguments[0])
         call = call | {"order_bys": template["order_bys"]}
     if name in _BY_ARGUMENT and len(arguments) == 1:
-        # Only the type of the second aggregate is used.
-        return builder.call(f"_{name}", call, renamed(call, "first") | {"distinct": False})
+        return _sum_or_mean(name, call, builder)
     if name in _DIVISORS:
         return builder.call("_unless_constant", call, *(renamed(call, divisor) for divisor in _DIVISORS[name]))
     if name in _RENAMED:
         return renamed(call, _RENAMED[name])
     if name in ("json_agg", "jsonb_agg") and len(arguments) == 1:
         documents = with_arguments(renamed(call, "array_agg"), [builder.call("to_json", arguments[0])])
-        return builder.apply("to_json($0)", documents)
+        first = renamed(call, "first") | {"distinct": False}
+        return _of_family(name, builder.call("_json_agg", documents, first), builder)
     if name in ("json_object_agg", "jsonb_object_agg") and len(arguments) == 2:
         pair = builder.call("_json_member", *arguments)
-        members = with_arguments(renamed(call, "string_agg"), [pair, builder.string(",")])
-        return builder.apply("('{' || $0 || '}')::JSON", members)
+        members = with_arguments(renamed(call, "string_agg"), [pair, builder.string(", ")])
+        return _of_family(name, builder.apply("('{ ' || $0 || ' }')::JSON", members), builder)
     if name == "ntile":
         return builder.apply("$0::INTEGER", call)
     if name == "mode" and orders and not arguments:
@@ -53,3 +53,19 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
         order = orders[0] | {"expression": builder.call("_as_double", orders[0]["expression"])}
         return call | {"order_bys": call["order_bys"] | {"orders": [order]}}
     return call if name in _COLLECTING else None
+
+
+def _sum_or_mean(name: str, call: Node, builder: Builder) -> Node:
+    [argument] = arguments_of(call)
+    typed = renamed(call, "first") | {"distinct": False}  # Only its type is used.
+    # A month and 30 days are not distinct, but their summands would be.
+    if call["distinct"] or is_unpacked(argument):
+        return builder.call(f"_{name}", call, typed)
+    if name == "sum":
+        return builder.call("_sum", with_arguments(call, [builder.convert("_summand", argument)]), typed)
+    summands = with_arguments(call, [builder.convert("_interval_summand", argument)])
+    return builder.call("_mean", call, typed, renamed(summands, "sum"), renamed(summands, "count"))
+
+
+def _of_family(name: str, document: Node, builder: Builder) -> Node:
+    return builder.call("_jsonb", document) if name.startswith("jsonb_") else document

@@ -4,24 +4,38 @@ from collections.abc import Mapping
 
 from ottla.analytics.postgres.dialect.functions import with_macro_names
 from ottla.analytics.postgres.errors import unsupported
-from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, is_parameter, with_arguments
+from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, is_parameter, nodes, with_arguments
 from ottla.analytics.postgres.values.arrays import parse_array
 
 
-class Builder:
-    """Has the parser, and the values of the query's parameters by their numbers."""
+class Values:
+    """The values of a query's parameters, by their numbers. A translation holds for all that agree with ``read``."""
 
-    def __init__(self, parser: Parser, values: Mapping[str, object]) -> None:
+    def __init__(self, values: Mapping[str, object]) -> None:
+        self._values = values
+        self.read: dict[str, object] = {}
+
+    def get(self, number: str) -> object:
+        self.read[number] = self._values.get(number)
+        return self.read[number]
+
+
+class Builder:
+    """Has the parser, and the values of the query's parameters."""
+
+    def __init__(self, parser: Parser, values: Values) -> None:
         self.parser = parser
         self._values = values
 
-    def apply(self, template: str, *operands: Node) -> Node:
+    def apply(self, template: str, *operands: Node, in_place_from: int | None = None) -> Node:
         """Return an expression of ``$0``, ``$1`` and so on, which may call ``pg.name(...)``.
 
         Each operand is bound and evaluated once, as the argument of a lambda. A macro alone would copy it for each use,
         which is exponential in nested calls. Constants stay in place, because some functions require them.
+        So do the operands from the index ``in_place_from`` on.
         """
-        variables = {f"_operand_{index}": operand for index, operand in enumerate(operands) if not is_constant(operand)}
+        bound = enumerate(operands[:in_place_from])
+        variables = {f"_operand_{index}": operand for index, operand in bound if not is_constant(operand)}
         body = with_macro_names(template)
         for index in reversed(range(len(operands))):
             name = f"_operand_{index}"
@@ -31,9 +45,14 @@ class Builder:
         parts = {f"_operand_{index}": operand for index, operand in enumerate(operands)}
         return self.parser.expression(body, **parts)
 
-    def call(self, name: str, *operands: Node) -> Node:
+    def call(self, name: str, *operands: Node, in_place_from: int | None = None) -> Node:
         """Return a call of a function in ``definitions/``."""
-        return self.apply(f'pg."{name}"({", ".join(f"${index}" for index in range(len(operands)))})', *operands)
+        arguments = ", ".join(f"${index}" for index in range(len(operands)))
+        return self.apply(f'pg."{name}"({arguments})', *operands, in_place_from=in_place_from)
+
+    def convert(self, name: str, operand: Node) -> Node:
+        """Call a definition that leaves most types as they are. A column then stays one, for scans and aggregates."""
+        return self.call(name, operand, in_place_from=0 if operand["class"] == "COLUMN_REF" else None)
 
     def call_like(self, name: str, typed: Node, *constants: Node) -> Node:
         """Return a call of a definition that uses only the type of its first argument.
@@ -69,6 +88,20 @@ def is_constant(node: Node) -> bool:
     while node["class"] == "CAST":
         node = node["child"]
     return node["class"] in ("CONSTANT", "PARAMETER")
+
+
+def is_foldable(node: Node) -> bool:
+    """Return True for an expression such as ``1 + 1``, which DuckDB accepts where it requires a constant."""
+    return not any(
+        part.get("class") in ("STAR", "SUBQUERY", "WINDOW", "POSITIONAL_REFERENCE")
+        or not part.get("column_names", ["_operand_"])[0].startswith("_operand_")
+        for part in nodes(node)
+    )
+
+
+def is_unpacked(node: Node) -> bool:
+    """Return True for ``*COLUMNS(...)``, which stands for any number of arguments."""
+    return bool(node["type"] == "OPERATOR_UNPACK")
 
 
 def string_literal(node: Node) -> str | None:

@@ -6,11 +6,11 @@ from functools import partial
 from typing import Final
 
 from ottla.analytics.postgres.dialect import patterns, templates
-from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
+from ottla.analytics.postgres.dialect.builder import Builder, is_constant, is_foldable, is_unpacked, string_literal
 from ottla.analytics.postgres.dialect.casts import translate_cast, with_typed_literals
 from ottla.analytics.postgres.dialect.functions import is_defined
-from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, SPELLINGS
-from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, QUANTIFIERS, SPELLINGS
+from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
 from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
 
 _Rule = Callable[[Builder, list[Node]], Node | None]
@@ -21,11 +21,14 @@ _SYNONYMS: Final = {
     "substr": "substring",
     "ceiling": "ceil",
     "btrim": "trim",
-    "to_jsonb": "to_json",
+    "row_to_json": "to_json",
     "char_length": "length",
     "character_length": "length",
     "position": "strpos",
 }
+_JSONB_BUILDERS: Final = ("to_jsonb", "jsonb_build_object", "jsonb_build_array", "jsonb_strip_nulls")
+_WILDCARD_PATH: Final = re.compile(r"\$[.\[].*\*")
+_INTERVAL_PARTS: Final = ("years", "months", "weeks", "days", "hours", "mins", "secs")
 _WITH_TYPED_LITERALS: Final = ("@>", "<@", "&&", "||", "array_cat", "nullif", "greatest", "least")
 _LIKE: Final = {"~~": "like_escape", "!~~": "not_like_escape", "~~*": "ilike_escape", "!~~*": "not_ilike_escape"}
 _FIELDS: Final = {
@@ -44,11 +47,19 @@ def translate_call(call: Node, builder: Builder) -> Node:
     name = call["function_name"].lower()
     if name.startswith(CALL_PREFIX):
         return renamed(call, name.removeprefix(CALL_PREFIX))
+    if name == "make_interval" and not call["schema"]:
+        return _make_interval(call, builder)
     # DuckDB reads x.f() as f(x), and has named arguments. Neither is PostgreSQL's.
     if call["schema"] or any(argument["name"] for argument in call.get("arguments", ())):
         return call
-    name = _SYNONYMS.get(name, name).replace("jsonb_", "json_")
     arguments = arguments_of(call)
+    if _is_duckdb_call(name, arguments):
+        return call
+    if name in _JSONB_BUILDERS:
+        return builder.call("_jsonb", translate_call(renamed(call, name.replace("jsonb", "json")), builder))
+    name = _SYNONYMS.get(name, name).replace("jsonb_", "json_")
+    if name in ("@>", "<@"):
+        arguments = [node if is_constant(node) else builder.convert("_struct_as_json", node) for node in arguments]
     if name in _WITH_TYPED_LITERALS:
         arguments = with_typed_literals(arguments, builder)
     rule = _RULES.get(name) if call["function_name"].lower() != "substr" else None  # It takes no pattern.
@@ -59,6 +70,34 @@ def translate_call(call: Node, builder: Builder) -> Node:
     return with_arguments(call, arguments) if arguments else call
 
 
+def _is_duckdb_call(name: str, arguments: list[Node]) -> bool:
+    """Return True for arguments that only DuckDB has: ``*COLUMNS(...)``, and the star of ``* SIMILAR TO 'a.*'``."""
+    match arguments:
+        case [{"class": "STAR", "columns": False}, _] if name not in _LIKE:
+            return True
+    return name not in ("concat", "concat_ws") and any(map(is_unpacked, arguments))
+
+
+def _make_interval(call: Node, builder: Builder) -> Node:
+    parts = dict.fromkeys(_INTERVAL_PARTS, builder.parser.expression("0"))
+    given = call.get("arguments", ())
+    names = [argument["name"].lower() or name for argument, name in zip(given, _INTERVAL_PARTS, strict=False)]
+    if len(parts.keys() & names) < len(given):
+        message = f"the arguments of make_interval() are {', '.join(_INTERVAL_PARTS)}"
+        raise PostgresError(SqlState.UNDEFINED_FUNCTION, message)
+    parts.update((name, argument["expression"] | {"alias": ""}) for name, argument in zip(names, given, strict=True))
+    return builder.call("make_interval", *parts.values())
+
+
+def _rounding(name: str, builder: Builder, arguments: list[Node]) -> Node | None:
+    match arguments:
+        case [number, places] if is_foldable(places):
+            return builder.call(name, number, places, in_place_from=1)
+        case [number, places]:
+            return builder.call(f"_{name}_by_row", number, places)
+    return None
+
+
 def _is_same(name: str, arguments: list[Node]) -> bool:
     """Return True for arithmetic on numbers as written, which stays a constant for the functions that need one."""
     is_numeral = [node["class"] == "CONSTANT" and string_literal(node) is None for node in arguments]
@@ -67,6 +106,13 @@ def _is_same(name: str, arguments: list[Node]) -> bool:
 
 def _like(function: str, builder: Builder, arguments: list[Node]) -> Node | None:
     match arguments:
+        case [text, {"function_name": quantifier} as call] if quantifier in QUANTIFIERS.values():
+            [array] = arguments_of(call)
+            template = builder.parser.expression("$array::VARCHAR[]", array=array)
+            verdicts = f"[{function}($0, _like, '\\') FOR _like IN $1]"
+            is_any = quantifier == QUANTIFIERS["any"]
+            verdict = f"pg._has_verdict({verdicts}, true)" if is_any else f"NOT pg._has_verdict({verdicts}, false)"
+            return builder.apply(verdict, text, translate_cast(template, builder))
         case [text, pattern] if not is_constant(pattern) or "\\" in str(builder.value(pattern)):
             return builder.parser.expression(f"{function}($text, $pattern, '\\')", text=text, pattern=pattern)
     return None
@@ -74,9 +120,10 @@ def _like(function: str, builder: Builder, arguments: list[Node]) -> Node | None
 
 def _pattern(builder: Builder, pattern: Node, flags: list[Node], *, extracts: bool) -> Node:
     """Return a regular expression for DuckDB. ``flags`` has one argument or none."""
+    if not all(map(is_constant, [pattern, *flags])):
+        checked = builder.call("_unambiguous", pattern) if extracts else pattern
+        return builder.call("_computed_pattern", checked, *(flags or [builder.string("")]))
     letters = "".join(builder.required_text(node, "flag of a regular expression") or "" for node in flags)
-    if not extracts and not is_constant(pattern):
-        return builder.call("_checked_pattern", pattern, builder.string(patterns.regular_expression("", letters)))
     text = builder.required_text(pattern, "regular expression")
     if text is None:
         return builder.string(None)
@@ -92,21 +139,31 @@ def _matches(builder: Builder, arguments: list[Node]) -> Node | None:
 
 
 def _similar(builder: Builder, arguments: list[Node]) -> Node:
-    text = builder.required_text(arguments[1], "pattern of SIMILAR TO")
-    pattern = builder.string(None if text is None else patterns.regular_expression(patterns.similar_pattern(text)))
+    if not is_constant(arguments[1]):
+        pattern = builder.apply("pg._computed_pattern($0, '')", builder.call("_computed_similar", arguments[1]))
+    elif (text := builder.required_text(arguments[1], "pattern of SIMILAR TO")) is None:
+        pattern = builder.string(None)
+    else:
+        pattern = builder.string(patterns.regular_expression(patterns.similar_pattern(text)))
     return builder.parser.expression("regexp_full_match($text, $pattern)", text=arguments[0], pattern=pattern)
 
 
 def _replace(builder: Builder, arguments: list[Node]) -> Node | None:
     match arguments:
         case [text, pattern, new, *flags] if len(flags) <= 1:
-            options = "g" if any("g" in str(builder.value(node)) for node in flags) else ""
+            letters = "".join(str(builder.value(node) or "") for node in flags)
+            if "l" in letters:
+                return None  # Only DuckDB has this flag, for a literal pattern.
             if is_constant(new) and isinstance(value := builder.value(new), str):
                 new = builder.string(patterns.replacement(value))
             else:
-                new = builder.call("_checked_replacement", new)
+                new = builder.call("_computed_replacement", new)
             pattern = _pattern(builder, pattern, flags, extracts=True)
-            return builder.apply(f"regexp_replace($0, $1, $2, '{options}')", text, pattern, new)
+            first = "regexp_replace($0, $1, $2)"
+            each = "regexp_replace($0, $1, $2, 'g')"
+            if all(map(is_constant, flags)):
+                return builder.apply(each if "g" in letters else first, text, pattern, new)
+            return builder.apply(f"if(contains($3, 'g'), {each}, {first})", text, pattern, new, *flags)
     return None
 
 
@@ -114,13 +171,17 @@ def _extraction(definition: str, builder: Builder, arguments: list[Node]) -> Nod
     """Call a definition with the text, the pattern and the number of its groups."""
     match arguments:
         case [text, pattern, *flags] if len(flags) <= 1:
+            count = 0 if definition == "_regexp_split" else _group_count(builder, pattern)
             pattern = _pattern(builder, pattern, flags, extracts=True)
-            count = patterns.group_count(str(builder.value(pattern)))
             if definition != "_regexp_match":
                 return builder.apply(f"pg.{definition}($0, $1, {count})", text, pattern)
             groups = ", ".join(f"regexp_extract_all($0, $1, {group})[1]" for group in range(1, count + 1) or [0])
             return builder.apply(f"if(regexp_matches($0, $1), [{groups}], NULL)", text, pattern)
     return None
+
+
+def _group_count(builder: Builder, pattern: Node) -> int:
+    return patterns.group_count(builder.required_text(pattern, "pattern of regexp_match()") or "")
 
 
 def _substring(builder: Builder, arguments: list[Node]) -> Node | None:
@@ -147,6 +208,12 @@ def _sha256(builder: Builder, arguments: list[Node]) -> Node | None:
 def _format(builder: Builder, arguments: list[Node]) -> Node | None:
     if not arguments:
         return None
+    if not is_constant(arguments[0]):
+        operands = [f"${index}" for index in range(1, len(arguments))]
+        texts = ", ".join(f"pg._output({value})" for value in operands)
+        formatted = f"pg._computed_format($0, [{texts}]::VARCHAR[])"
+        either = f"if(pg._is_duckdb_format($0), format($0, {', '.join(operands)}), {formatted})"
+        return builder.apply(either if operands else formatted, *arguments)
     template = builder.required_text(arguments[0], "template of format()")
     values = arguments[1:]
     if template is None:
@@ -186,6 +253,8 @@ def _field(builder: Builder, node: Node) -> str:
 def _part(result_type: str, builder: Builder, arguments: list[Node]) -> Node | None:
     match arguments:
         case [field, value] if field.get("function_name") != "list_value":
+            if not is_constant(field):
+                return builder.apply(f"pg._extract_by_row($0, $1){result_type}", field, value)
             name = _field(builder, field)
             if is_defined(f"_extract_{name}", 1):
                 return builder.apply(f"pg._extract_{name}($0){result_type}", value)
@@ -195,6 +264,8 @@ def _part(result_type: str, builder: Builder, arguments: list[Node]) -> Node | N
 
 def _date_trunc(builder: Builder, arguments: list[Node]) -> Node | None:
     match arguments:
+        case [field, value] if not is_constant(field):
+            return builder.call("_truncate_by_row", field, builder.call("_date_as_instant", value))
         case [field, value]:
             years = {"century": 100, "millennium": 1000}.get(_field(builder, field))
             template = f"pg._truncate_years($0, $1, {years})" if years else "date_trunc($0, $1)"
@@ -202,7 +273,7 @@ def _date_trunc(builder: Builder, arguments: list[Node]) -> Node | None:
         case [field, value, zone]:
             local = builder.apply("timezone($0, $1::TIMESTAMPTZ)", _zone(builder, zone), value)
             truncated = _date_trunc(builder, [field, local])
-            return truncated and builder.apply("timezone($0, $1)", zone, truncated)
+            return truncated and builder.apply("timezone($0, $1)", _zone(builder, zone), truncated)
     return None
 
 
@@ -221,8 +292,22 @@ def _zone(builder: Builder, zone: Node) -> Node:
 def _concat(separators: int, builder: Builder, arguments: list[Node]) -> Node | None:
     if len(arguments) <= separators:
         return None
-    texts = [node if string_literal(node) is not None else builder.call("_output", node) for node in arguments]
+    texts = [_output(builder, node) for node in arguments]
     return with_arguments(builder.parser.expression("concat_ws()" if separators else "concat()"), texts)
+
+
+def _output(builder: Builder, node: Node) -> Node:
+    if is_unpacked(node):
+        return node | {"children": [builder.call("_output", *node["children"])]}
+    return node if string_literal(node) is not None else builder.call("_output", node)
+
+
+def _json_matches(function: str, builder: Builder, arguments: list[Node]) -> Node | None:
+    """With a list of DuckDB's paths, or a wildcard in one, ``->`` returns a list."""
+    match arguments:
+        case [_, key] if key.get("function_name") == "list_value" or _WILDCARD_PATH.match(string_literal(key) or ""):
+            return builder.apply(f"{function}(pg._document($0), $1)", *arguments, in_place_from=1)
+    return None
 
 
 def _json_path(definition: str, builder: Builder, arguments: list[Node]) -> Node | None:
@@ -245,13 +330,18 @@ def _json_extract_path(definition: str, builder: Builder, arguments: list[Node])
     return builder.call(definition, arguments[0], keys)
 
 
-def _json_build(function: str, builder: Builder, arguments: list[Node]) -> Node:
-    has_keys = function == "json_object"
-    values = [
-        builder.call("_output" if has_keys and index % 2 == 0 else "to_json", argument)
-        for index, argument in enumerate(arguments)
-    ]
-    return with_arguments(builder.parser.expression(f"{function}()"), values)
+def _json_build_object(builder: Builder, arguments: list[Node]) -> Node:
+    if len(arguments) % 2:
+        raise PostgresError(SqlState.INVALID_PARAMETER_VALUE, "argument list must have even number of elements")
+    members = [builder.call("_json_member", *pair) for pair in zip(arguments[::2], arguments[1::2], strict=True)]
+    items = with_arguments(builder.parser.expression("list_value()"), members)
+    return builder.apply("pg._json_list('{', $0, ', ', '}')", items)
+
+
+def _json_build_array(builder: Builder, arguments: list[Node]) -> Node:
+    documents = [builder.call("to_json", argument) for argument in arguments]
+    items = with_arguments(builder.parser.expression("list_value()"), documents)
+    return builder.apply("pg._json_list('[', $0, ', ', ']')", items)
 
 
 _RULES: Final[dict[str, _Rule]] = {
@@ -262,6 +352,8 @@ _RULES: Final[dict[str, _Rule]] = {
     "regexp_match": partial(_extraction, "_regexp_match"),
     "regexp_split_to_array": partial(_extraction, "_regexp_split"),
     "substring": _substring,
+    "round": partial(_rounding, "round"),
+    "trunc": partial(_rounding, "trunc"),
     "sha256": _sha256,
     "format": _format,
     "to_char": _to_char,
@@ -273,12 +365,14 @@ _RULES: Final[dict[str, _Rule]] = {
     "timezone": _timezone,
     "concat": partial(_concat, 0),
     "concat_ws": partial(_concat, 1),
+    "->": partial(_json_matches, "json_extract"),
+    "->>": partial(_json_matches, "json_extract_string"),
     "#>": partial(_json_path, "_json_at"),
     "#>>": partial(_json_path, "_json_text_at"),
     "?|": partial(_json_path, "_json_has_any"),
     "?&": partial(_json_path, "_json_has_all"),
     "json_extract_path": partial(_json_extract_path, "_json_at"),
     "json_extract_path_text": partial(_json_extract_path, "_json_text_at"),
-    "json_build_object": partial(_json_build, "json_object"),
-    "json_build_array": partial(_json_build, "json_array"),
+    "json_build_object": _json_build_object,
+    "json_build_array": _json_build_array,
 }

@@ -7,8 +7,9 @@ from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
 from ottla.analytics.postgres.dialect.names import has_star
+from ottla.analytics.postgres.dialect.spelling import ROUNDED_TIMESTAMP
 from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
-from ottla.analytics.postgres.statements.trees import Node, find, is_parameter
+from ottla.analytics.postgres.statements.trees import Node, constant_text, find, is_parameter
 
 _SCALE_HINT: Final = "give a precision and a scale, as in numeric(38, 6)"
 _TEXTS: Final = ("text", "varchar", "bpchar")
@@ -50,6 +51,9 @@ def translate_cast(cast: Node, builder: Builder) -> Node:
     target = cast["type_expr"]
     name = target["type_name"].lower()
     child = cast["child"]
+    if name == ROUNDED_TIMESTAMP:
+        exact = builder.parser.expression("$value::TIMESTAMP", value=child) | {"try_cast": cast["try_cast"]}
+        return builder.call("_rounded_timestamp", translate_cast(exact, builder), *target["children"])
     if is_parameter(child):
         return cast  # The gateway has added this cast, to the type of the argument.
     if _is_plain_numeric(target) and not cast["try_cast"]:
@@ -61,7 +65,8 @@ def translate_cast(cast: Node, builder: Builder) -> Node:
     if name in _TEXTS:
         text = child if _is_text(child) else builder.call("_text", child)
         if target["children"]:
-            return builder.apply("left($0, $1)", text, target["children"][0])
+            template = "pg._characters($0, $1)" if name == "bpchar" else "left($0, $1)"
+            return builder.apply(template, text, target["children"][0])
         return cast | {"child": text}
     if target.get("is_jsonb"):
         return builder.call("_jsonb", child)
@@ -119,9 +124,9 @@ def _source(child: Node, type_name: str, builder: Builder) -> Node:
     is_number = child["class"] == "CONSTANT" and child["literal"]["kind"] != "STRING"
     if is_number:
         return child
-    if type_name in _INTEGERS and not (is_constant(child) and str(builder.value(child)).isdecimal()):
+    if type_name in _INTEGERS and not str(constant_text(child)).isdecimal():
         return builder.call("_for_integer", child)
-    if type_name in ("bytea", "time"):
+    if type_name in ("bytea", "time") or (type_name == "json" and not is_constant(child)):
         return builder.call(f"_for_{type_name}", child)
     if type_name in _DECIMALS:
         return builder.call("_for_decimal", child)
@@ -146,13 +151,20 @@ def with_typed_literals(operands: list[Node], builder: Builder) -> list[Node]:
 
 def with_compared_literals(operands: list[Node], builder: Builder) -> list[Node]:
     """Like ``with_typed_literals``. A ``real`` is also compared with a fraction as a double: it is never 0.1."""
-    first, *others = with_typed_literals(operands, builder)
+    first, *others = with_typed_literals(with_comparable_json(operands, builder), builder)
     if first["class"] not in ("COLUMN_REF", "CAST") or has_star(first):
         return [first, *others]
     return [
         first,
         *(builder.call_like("_fraction_like", first, other) if _is_fraction(other) else other for other in others),
     ]
+
+
+def with_comparable_json(operands: list[Node], builder: Builder) -> list[Node]:
+    """A literal that is compared with JSON has the text of ``jsonb``, so the other operands need it too."""
+    if not any((string_literal(operand) or "").startswith(("{", "[")) for operand in operands):
+        return operands
+    return [node if _is_untyped(node) or has_star(node) else builder.convert("_comparable", node) for node in operands]
 
 
 def _is_fraction(node: Node) -> bool:

@@ -5,21 +5,31 @@
 
 A call takes the first form whose kinds of types match, and DuckDB's own function if none does. A body is in DuckDB's
 SQL, and ``pg.name(...)`` calls another definition. Names that start with an underscore are only for the translation.
+``Macros`` fills in ``{{places}}`` and ``{{own_names}}``, which depend on the data.
 
 The types are known only when DuckDB binds the query. Its overloads of macros choose by the cost of casts, which is
 ambiguous. So a constant expression numbers the form, and ``from_json`` makes a type of that number, such as
 ``BOOLEAN[2]``, which only one overload accepts. The other forms are never bound.
 """
 
+import json
 import re
 from collections.abc import Callable, Iterator
 from functools import cache
 from importlib.resources import files
+from itertools import product
 from typing import Final
 
 from msgspec import Struct
 
+from ottla.analytics.database import literal
+from ottla.analytics.field_names import FieldNames
+
+PLACES: Final = (18, 12, 6)
+"""The decimal places that a quotient or a mean can have, of 38 digits."""
+
 _PREFIX: Final = "_postgres_"
+_SETTING: Final = re.compile(r"\{\{(places|own_names)\}\}")
 _INT4: Final = "U?TINYINT|U?SMALLINT|INTEGER"
 _INTEGER: Final = f"{_INT4}|UINTEGER|BIGINT"
 _NUMERIC: Final = r"DECIMAL\(\d+,\d+\)|U?HUGEINT|UBIGINT"
@@ -29,7 +39,7 @@ _KINDS: Final = {
     "integer": _INTEGER,
     "numeric": _NUMERIC,
     "exact": f"{_INTEGER}|{_NUMERIC}",
-    "quotient": r"DECIMAL\(38,18\)",
+    "quotient": r"DECIMAL\(38,(18|{{places}})\)",
     "long_fraction": r"DECIMAL\(\d+,([7-9]|1[0-8])\)",
     "long_whole": r"DECIMAL\(\d+,(\d|1[0-7])\)",
     "real": "FLOAT",
@@ -40,6 +50,9 @@ _KINDS: Final = {
     "bytea": "BLOB",
     "json": "JSON",
     "nested": r"(STRUCT|MAP)\(.*\)",
+    "tuple": r"TUPLE\(.*\)",
+    "with_times": r"(STRUCT|TUPLE)\(.*(TIMESTAMP|INTERVAL|BLOB).*\)",
+    "arrays": r".*\[\d*\]\[\d*\]",
     "array": r".*\[\d*\]",
     "date": "DATE",
     "time": "TIME",
@@ -63,15 +76,54 @@ class Macros:
 
     def __init__(self, execute: Callable[[str], object]) -> None:
         self._execute = execute
-        self._created: set[str] = set()
+        self._created: dict[str, str] = {}
+        self._settings = {"places": str(PLACES[0]), "own_names": _own_names(FieldNames())}
 
     def create_for(self, text: str) -> None:
-        for macro in dict.fromkeys(re.findall(rf"\b{_PREFIX}\w+", text)):
-            if macro not in self._created and macro in _statements():
-                statement = _statements()[macro]
-                self.create_for(statement.partition("(")[2])
+        for macro in _needed_by(text):
+            statement = _SETTING.sub(lambda name: self._settings[name[1]], _statements()[macro])
+            if self._created.get(macro) != statement:
                 self._execute(statement)
-                self._created.add(macro)
+                self._created[macro] = statement
+
+    def use_places(self, places: int) -> None:
+        """Choose one of ``PLACES``, from the next ``create_for`` on."""
+        self._settings["places"] = str(places)
+
+    def has_places(self, text: str) -> bool:
+        return any("{{places}}" in _statements()[macro] for macro in _needed_by(text))
+
+    def use_field_names(self, names: FieldNames) -> bool:
+        """Give the keys of JSON the names that the fields have in records. Return True if that changes a macro."""
+        previous = self._settings["own_names"]
+        self._settings["own_names"] = _own_names(names)
+        return self._settings["own_names"] != previous
+
+
+def _own_names(names: FieldNames) -> str:
+    """Return the body of ``_with_own_names(document, x)``."""
+    pairs = []
+    for in_sql, own in sorted(names.structs.items()):
+        # The name of a type has a quote twice.
+        tests = (f"contains(typeof([x]), {literal(name.replace(chr(34), chr(34) * 2))})" for name in in_sql)
+        has_struct = " AND ".join(tests)
+        for (name, own_name), before in product(zip(in_sql, own, strict=True), "{,"):
+            if name != own_name:
+                old, new = (literal(f"{before}{json.dumps(key, ensure_ascii=False)}:") for key in (name, own_name))
+                pairs.append(f"[{old}, if({has_struct}, {new}, {old})]")
+    renamed = "lambda _named, _pair: [replace(_named[1], _pair[1], _pair[2])]"
+    return f"list_reduce([{', '.join(pairs)}], {renamed}, [document::VARCHAR])[1]::JSON" if pairs else "document"
+
+
+def _needed_by(text: str) -> list[str]:
+    """Return the macros that a text uses, each after those that it uses itself."""
+    named = dict.fromkeys(re.findall(rf"\b{_PREFIX}\w+", text))
+    return list(dict.fromkeys(needed for macro in named if macro in _statements() for needed in _with_callees(macro)))
+
+
+@cache
+def _with_callees(macro: str) -> list[str]:
+    return [*_needed_by(_statements()[macro].partition("(")[2]), macro]
 
 
 def is_defined(name: str, argument_count: int) -> bool:

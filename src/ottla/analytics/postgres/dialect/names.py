@@ -1,9 +1,11 @@
 """The names that PostgreSQL gives to the columns of a result."""
 
+from collections import Counter
 from typing import Final
 
-from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX
-from ottla.analytics.postgres.statements.trees import Node, arguments_of, nodes
+from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, ROUNDED_TIMESTAMP
+from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.postgres.statements.trees import Node, arguments_of, find, nodes
 
 _UNNAMED: Final = "?column?"
 # DuckDB's parser has replaced what the query says.
@@ -23,6 +25,7 @@ _TYPES: Final = {
     "timestamp with time zone": "timestamptz",
     "timestamp_s": "timestamp",
     "timestamp_ms": "timestamp",
+    ROUNDED_TIMESTAMP: "timestamp",
 }
 
 
@@ -42,6 +45,20 @@ def _alias(item: Node, source: str) -> str:
     if item["class"] in ("COLUMN_REF", "POSITIONAL_REFERENCE") or has_star(item):
         return ""
     return _own_name(item) or _weak_name(item)
+
+
+def refuse_names_that_differ_in_case(tree: Node) -> None:
+    """Refuse a reference to the column ``"A"`` of a subquery that also has ``a``. DuckDB would take the first."""
+    for select in find(tree, "SELECT_NODE"):
+        aliases = {item["alias"] for item in select["select_list"]}
+        counts = Counter(alias.lower() for alias in aliases)
+        for name in (name for name, count in counts.items() if count > 1):
+            if _reference_count(tree, name) > _reference_count(select, name):
+                raise unsupported(f'a reference to one of several columns "{name}" that differ only in case')
+
+
+def _reference_count(tree: Node, name: str) -> int:
+    return sum(column["column_names"][-1].lower() == name for column in find(tree, "COLUMN_REF"))
 
 
 def has_star(expression: Node) -> bool:

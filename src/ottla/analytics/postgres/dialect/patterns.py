@@ -28,7 +28,8 @@ _ESCAPES: Final = {
     r"\Z": r"\z",
 }
 _QUANTIFIER: Final = re.compile(r"[*+?]|\{\d+,\d*\}")
-_LITERAL_GROUP: Final = re.compile(r"(?:^|(?<=\()|(?<=\(\?:))[\w ]*(?:\|[\w ]*)+(?=\)|$)")
+_WORD: Final = r"(?:[\w :/,;=@<>#%&!~'\"-]|\\[.*+?$^])*"
+_LITERAL_GROUP: Final = re.compile(rf"(?:^|(?<=[^\\]\()|(?<=^\()|(?<=\(\?:)){_WORD}(?:\|{_WORD})+(?=\)|$)")
 
 
 def regular_expression(pattern: str, flags: str = "") -> str:

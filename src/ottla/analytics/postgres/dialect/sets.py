@@ -1,5 +1,6 @@
 """Functions that return sets of rows, in a select list and in FROM. Their definitions return lists."""
 
+from collections.abc import Set as AbstractSet
 from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder
@@ -16,23 +17,27 @@ _LISTS: Final = {
     **dict.fromkeys(("json_object_keys", "jsonb_object_keys"), "json_keys"),
 }
 _PAIRS: Final = {
-    **dict.fromkeys(("json_each", "jsonb_each"), "value"),
-    **dict.fromkeys(("json_each_text", "jsonb_each_text"), "value ->> '$'"),
+    **dict.fromkeys(("json_each", "jsonb_each"), "unnest(json_values_to_array($document))"),
+    **dict.fromkeys(("json_each_text", "jsonb_each_text"), "json_value_text(unnest(json_values_to_array($document)))"),
 }
+_DUCKDB_PAIR_COLUMNS: Final = ("type", "atom", "id", "parent", "fullkey", "path", "json", "root", "rowid")
 # In FROM, a function that returns one value is a table of one row.
 _SCALARS: Final = ("current_database", "current_schema", "current_schemas", "parse_ident", "string_to_array", "version")
 TABLE_FUNCTIONS: Final = (*_LISTS, *_PAIRS, *_SCALARS)
-"""The functions in FROM that are translated into ``unnest``, ``json_each`` or a subquery."""
+"""The functions in FROM that are translated into ``unnest`` or a subquery."""
 _NESTING_MAX: Final = 20
 
 
-def with_sets(node: Node, builder: Builder, *, has_star: bool) -> Node:
-    """Translate the set-returning functions of a SELECT or a table, before their arguments are translated."""
+def with_sets(node: Node, builder: Builder, *, names: AbstractSet[str]) -> Node:
+    """Translate the set-returning functions of a SELECT or a table, before their arguments are translated.
+
+    ``names`` are those of the query's columns, and ``*``. If it uses one that only DuckDB has, the function keeps it.
+    """
     match node:
         case {"type": "SELECT_NODE", "select_list": items}:
             return node | {"select_list": [_rows(item, builder) | {"alias": item["alias"]} for item in items]}
         case {"type": "TABLE_FUNCTION"}:
-            return _table(node, builder, has_star=has_star)
+            return _table(node, builder, names)
     return node
 
 
@@ -55,17 +60,17 @@ def _rows(node: Node, builder: Builder, depth: int = 0) -> Node:
     return node
 
 
-def _table(table: Node, builder: Builder, *, has_star: bool) -> Node:
+def _table(table: Node, builder: Builder, names: AbstractSet[str]) -> Node:
     call = table["function"]
     name = call["function_name"].lower()
     arguments = arguments_of(call)
     alias = table["alias"] or name
     columns = table["column_name_alias"]
-    # DuckDB's json_each has more columns, which a query without a star may name.
-    if name in _PAIRS and len(arguments) == 1 and (has_star or name != "json_each"):
+    keeps_columns = name == "json_each" and "*" not in names and not names.isdisjoint(_DUCKDB_PAIR_COLUMNS)
+    if name in _PAIRS and len(arguments) == 1 and not keeps_columns:
         if table["with_ordinality"] == "WITH_ORDINALITY":
             raise unsupported(f"{name}() WITH ORDINALITY")
-        template = f"FROM (SELECT key, {_PAIRS[name]} AS value FROM json_each(CAST($document AS JSON)))"  # noqa: S608
+        template = f"FROM (SELECT unnest(json_keys_to_array($document)) AS key, {_PAIRS[name]} AS value)"
         pairs: Node = builder.parser.query(template, document=arguments[0])["from_table"]
         return pairs | {"alias": alias, "column_name_alias": columns}
     if name in _SCALARS:
@@ -77,7 +82,11 @@ def _table(table: Node, builder: Builder, *, has_star: bool) -> Node:
     elif name not in ("generate_series", "unnest"):
         return table
     # The only column has the name of the table.
-    table = table | {"function": call, "alias": alias, "column_name_alias": columns or [alias]}
+    table = table | {
+        "function": call,
+        "alias": alias,
+        "column_name_alias": columns or [name if name in names else alias],
+    }
     return _series(table, builder) if name == "generate_series" else table
 
 

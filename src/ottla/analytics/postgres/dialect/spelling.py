@@ -1,15 +1,20 @@
 """Changes the tokens that DuckDB's parser refuses, or whose meaning its tree would lose."""
 
 from collections.abc import Iterator
+from itertools import accumulate
 from typing import Final
 
-from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.statements.tokens import Token
 
 # DuckDB parses any unknown operator with the precedence that these have in PostgreSQL. Its own -> binds less than AND.
 SPELLINGS: Final = {"->": "->|", "#>": "|>", "#>>": "|>>", "#": "|^|", "?": "|@", "?|": "|@|", "?&": "|@&"}
 # In the tree, these names stand for the operators ~ and SIMILAR TO.
 CALL_PREFIX: Final = "called_"
+# DuckDB cannot parse LIKE ANY. In the tree, the pattern is a call of one of these.
+QUANTIFIERS: Final = {"any": "any_pattern", "some": "any_pattern", "all": "each_pattern"}
+# For timestamp(2), DuckDB would keep three digits.
+ROUNDED_TIMESTAMP: Final = "rounded_timestamp"
+_LIKE: Final = ("like", "ilike", "~~", "~~*", "!~~", "!~~*")
 _OPERATOR_FUNCTIONS: Final = ("regexp_matches", "regexp_full_match")
 _ONLY_DUCKDB_RESERVES: Final = (
     *("anti", "asof", "at", "by", "describe", "glob", "lambda", "pivot", "pivot_longer", "pivot_wider"),
@@ -35,6 +40,8 @@ def respell(tokens: list[Token]) -> list[Token]:
         found = _type(ahead) if is_type or ahead[1].startswith("'") else _expression(ahead, previous)
         if ahead[0] in SPELLINGS and previous not in _BEFORE_OPERAND:
             found = {0: SPELLINGS[ahead[0]]}
+        if previous in _LIKE and ahead[0] in QUANTIFIERS and ahead[2] in ("select", "values", "with"):
+            changes |= {index + 1: "(ARRAY(", _closing(words, index + 1): "))"}
         changes |= {index + distance: text for distance, text in found.items()}
     if not changes:
         return tokens
@@ -68,17 +75,23 @@ def _with_whole_operators(tokens: list[Token]) -> Iterator[Token]:
         yield Token(pending)
 
 
+def _closing(words: list[str], opening: int) -> int:
+    """Return the index of the matching parenthesis."""
+    depths = accumulate((word == "(") - (word == ")") for word in words[opening:])
+    return next((opening + distance for distance, depth in enumerate(depths) if depth == 0), len(words))
+
+
 def _type(words: list[str]) -> dict[int, str]:
     """Return the new text of the words that change, by their index."""
     match words:
         case ["float", following, *_] if following != "(":
             return {0: "DOUBLE"}
-        case ["char" | "character" | "bpchar", "(", length, *_] if length != "1":
-            raise unsupported("the type character(n)", "Cast to varchar(n), and pad with rpad().")
+        case ["char" | "character", "(", *_]:
+            return {0: "bpchar"}
         case ["char" | "character", following, *_] if following not in ("(", "varying"):
             return {0: "bpchar(1)"}
-        case ["timestamp", "(", "1" | "2" | "4" | "5" as digits, *_]:
-            raise unsupported(f"the type timestamp({digits})", "The precision can be 0, 3 or 6.")
+        case ["timestamp", "(", "1" | "2" | "4" | "5", *_]:
+            return {0: ROUNDED_TIMESTAMP}
     return {}
 
 
@@ -87,6 +100,8 @@ def _expression(words: list[str], previous: str) -> dict[int, str]:
         case ["extract", "(", field, "from", _]:
             name = field.strip("'\"")
             return {0: '"extract"', 2: f"'{name}'", 3: ","} if name.isidentifier() else {}
+        case [quantifier, "(", *_] if previous in _LIKE and quantifier in QUANTIFIERS:
+            return {0: QUANTIFIERS[quantifier]}
         case [name, "(", *_] if name.strip('"') in _OPERATOR_FUNCTIONS:
             return {0: CALL_PREFIX + name.strip('"')}
         case ["system" | "bernoulli", "(", size, ")", _] if previous == "tablesample" and size[0] in ".0123456789":

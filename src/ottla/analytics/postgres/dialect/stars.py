@@ -1,7 +1,17 @@
 """The columns of ``SELECT *``, where DuckDB has another order or other names."""
 
+from collections.abc import Callable, Iterator
+from itertools import count
+from typing import NamedTuple
+
 from ottla.analytics.database import identifier
+from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.statements.trees import Node, Parser
+
+
+class _Column(NamedTuple):
+    name: str
+    expression: str
 
 
 def with_star_columns(node: Node, parser: Parser, *, renames_values: bool) -> Node:
@@ -9,20 +19,67 @@ def with_star_columns(node: Node, parser: Parser, *, renames_values: bool) -> No
     if node.get("type") != "SELECT_NODE" or not any(map(_is_plain_star, node["select_list"])):
         return node
     table = node["from_table"]
+    if any(map(_is_natural, _joins(table))):
+        raise unsupported("SELECT * of this NATURAL JOIN", "Name the columns, or join with USING.")
     if table["type"] == "EXPRESSION_LIST" and renames_values:
         columns = ", ".join(f"col{index} AS column{index + 1}" for index, _ in enumerate(table["values"][0]))
     elif shared := ", ".join(map(identifier, _using_columns(table))):
         columns = f"{shared}, * EXCLUDE ({shared})"
     else:
         return node
+    return _expanded(node, columns, parser)
+
+
+def has_unknown_order(node: Node) -> bool:
+    """Return True for a SELECT whose star cannot be ordered without the names of its tables' columns."""
+    if node.get("type") != "SELECT_NODE" or not any(map(_is_plain_star, node["select_list"])):
+        return False
+    joins = list(_joins(node["from_table"]))
+    if any(join["join_type"] in ("SEMI", "ANTI") for join in joins) or _using_columns(node["from_table"]):
+        return False
+    return any(_is_natural(join) or join.get("using_columns") for join in joins)
+
+
+def with_listed_columns(select: Node, parser: Parser, names_of: Callable[[Node], list[str]]) -> Node:
+    """Replace the star of such a SELECT by positions such as ``#2``. ``names_of`` describes one of its tables."""
+    columns = _columns(select["from_table"], names_of, count(1))
+    return _expanded(select, ", ".join(f"{text} AS {identifier(name)}" for name, text in columns), parser)
+
+
+def _columns(table: Node, names_of: Callable[[Node], list[str]], positions: Iterator[int]) -> list[_Column]:
+    if table["type"] != "JOIN":
+        return [_Column(name, f"#{next(positions)}") for name in names_of(table)]
+    left, right = (_columns(table[side], names_of, positions) for side in ("left", "right"))
+    on_left, on_right = ({column.name.lower(): column for column in side} for side in (left, right))
+    candidates = on_left if _is_natural(table) else [name.lower() for name in table.get("using_columns", ())]
+    shared = [name for name in candidates if name in on_left and name in on_right]
+    merged = [
+        _Column(on_left[name].name, f"coalesce({on_left[name].expression}, {on_right[name].expression})")
+        for name in shared
+    ]
+    return merged + [column for column in left + right if column.name.lower() not in shared]
+
+
+def _expanded(select: Node, columns: str, parser: Parser) -> Node:
     expanded = parser.query(f"SELECT {columns}")["select_list"]
-    items = [column for item in node["select_list"] for column in (expanded if _is_plain_star(item) else [item])]
-    return node | {"select_list": items}
+    items = [column for item in select["select_list"] for column in (expanded if _is_plain_star(item) else [item])]
+    return select | {"select_list": items}
 
 
 def _is_plain_star(item: Node) -> bool:
     options = (value for key, value in item.items() if key not in ("class", "type") and "location" not in key)
     return item["class"] == "STAR" and not any(options)
+
+
+def _joins(table: Node) -> Iterator[Node]:
+    if table["type"] == "JOIN":
+        yield table
+        yield from _joins(table["left"])
+        yield from _joins(table["right"])
+
+
+def _is_natural(join: Node) -> bool:
+    return join["ref_type"] == "NATURAL" and join["join_type"] not in ("SEMI", "ANTI")
 
 
 def _using_columns(table: Node) -> list[str]:

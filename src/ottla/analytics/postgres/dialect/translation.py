@@ -1,29 +1,37 @@
 """Translates the tree of a query, node by node and children first."""
 
 import re
-from collections.abc import Mapping
 from typing import Final
 
 from ottla.analytics.postgres.dialect.aggregates import translate_aggregate
-from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
+from ottla.analytics.postgres.dialect.builder import (
+    Builder,
+    Values,
+    is_constant,
+    is_foldable,
+    is_unpacked,
+    string_literal,
+)
 from ottla.analytics.postgres.dialect.calls import translate_call
 from ottla.analytics.postgres.dialect.casts import (
     translate_cast,
     translate_number,
     translate_type,
+    with_comparable_json,
     with_compared_literals,
     with_typed_literals,
 )
-from ottla.analytics.postgres.dialect.names import has_star
+from ottla.analytics.postgres.dialect.jsonb import is_jsonb, with_jsonb_argument, with_jsonb_operands
+from ottla.analytics.postgres.dialect.names import has_star, refuse_names_that_differ_in_case
 from ottla.analytics.postgres.dialect.rows import joined, with_compared_fields
 from ottla.analytics.postgres.dialect.sets import with_sets
-from ottla.analytics.postgres.dialect.spelling import SPELLINGS
 from ottla.analytics.postgres.dialect.stars import with_star_columns
-from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
+from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.trees import (
     Node,
     Parser,
     arguments_of,
+    find,
     nodes,
     transform,
     with_arguments,
@@ -34,21 +42,26 @@ _WIDE_DECIMALS: Final = ("/", "*", "sum", "avg", "round", "trunc", "numeric", "d
 _VALUES_COLUMN: Final = re.compile(r"col\d+")
 
 
-def translate(tree: Node, parser: Parser, values: Mapping[str, object] | None = None) -> Node:
+def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
     """Return the tree of a respelled query with PostgreSQL's meaning. Raises ``PostgresError`` for a refusal.
 
     ``values`` are those of the parameters, by number. Name the columns first, with ``with_column_names``.
     """
-    builder = Builder(parser, values or {})
+    builder = Builder(parser, values or Values({}))
     names = set(map(_name, nodes(tree)))
-    if "jsonb" in names:
-        _refuse_order_of_jsonb(tree)
+    columns = {_name(node) for node in find(tree, "COLUMN_REF")} | ({"*"} if "star" in names else set())
+    refuse_names_that_differ_in_case(tree)
+    has_jsonb = any(map(is_jsonb, nodes(tree)))
+    builds_arrays = any(map(_builds_array, nodes(tree)))
     renames_values = not any(map(_VALUES_COLUMN.fullmatch, names))
 
     def restructured(node: Node) -> Node:
-        node = with_compared_fields(_with_jsonb_index(_prepared(node), parser), parser)
+        node = with_compared_fields(with_jsonb_argument(_prepared(node), builder), parser)
+        if builds_arrays:
+            node = _with_one_dimension(node, builder)
         node = with_star_columns(node, parser, renames_values=renames_values)
-        return with_sets(node, builder, has_star="star" in names)
+        node = with_sets(node, builder, names=columns)
+        return with_jsonb_operands(node, builder) if has_jsonb else node
 
     tree = transform(tree, restructured)
     return transform(tree, _Translation(builder, has_wide_decimals=not names.isdisjoint(_WIDE_DECIMALS)).node)
@@ -62,33 +75,32 @@ def _name(node: Node) -> str:
     return ""
 
 
-def _refuse_order_of_jsonb(tree: Node) -> None:
-    """DuckDB would compare the text, in which 10 is less than 9."""
-    for node in nodes(tree):
-        match node:
-            case {"null_order": _, "expression": operand} | {"class": "BETWEEN", "input": operand}:
-                operands = [operand]
-            case {"class": "COMPARISON", "type": str(kind)} if "THAN" in kind:
-                operands = [node["left"], node["right"]]
-            case _:
-                continue
-        if any(map(_is_jsonb, operands)):
-            raise unsupported("the order of jsonb values", "Extract the value with ->>, and cast it.")
+def _builds_array(node: Node) -> bool:
+    """Return True for what PostgreSQL can give two dimensions. A topic's list of lists is ``json`` to a client."""
+    if node.get("type") == "ARRAY_CONSTRUCTOR":
+        return any(child["class"] != "CONSTANT" for child in node["children"])
+    return node.get("function_name") == "array_agg"
 
 
-def _with_jsonb_index(node: Node, parser: Parser) -> Node:
-    if node.get("function_name") in (SPELLINGS["->"], "->>"):
-        match arguments_of(node):
-            case [document, key] if _is_jsonb(document) and string_literal(key) is None:
-                indexed = parser.expression("indexed_document($document, $key)", document=document, key=key)
-                return with_arguments(node, [indexed, key])
+def _with_one_dimension(node: Node, builder: Builder) -> Node:
+    """Check the operand of what would take the elements of such an array for lists."""
+
+    def checked(array: Node) -> Node:
+        is_plain = is_constant(array) or has_star(array) or array.get("function_name") == "list_value"
+        return array if is_plain else builder.parser.expression("one_dimension($array)", array=array)
+
+    match node:
+        case {"function_name": "unnest", "arguments": [_]}:
+            return with_arguments(node, map(checked, arguments_of(node)))
+        case {"type": "ARRAY_EXTRACT", "children": [array, index]} if string_literal(index) is None:
+            # With both subscripts, PostgreSQL agrees.
+            if array["type"] == "ARRAY_EXTRACT" and array["children"][0].get("function_name") == "one_dimension":
+                inner = [*arguments_of(array["children"][0]), array["children"][1]]
+                return node | {"children": [array | {"children": inner}, index]}
+            return node | {"children": [checked(array), index]}
+        case {"class": "CAST", "type_expr": {"type_name": name}} if name.lower() in ("text", "varchar"):
+            return node | {"child": checked(node["child"])}
     return node
-
-
-def _is_jsonb(node: Node) -> bool:
-    while node.get("function_name") in (SPELLINGS["->"], SPELLINGS["#>"], "indexed_document"):
-        node = arguments_of(node)[0]
-    return node["class"] == "CAST" and str(node["type_expr"]["type_name"]).lower() == "jsonb"
 
 
 def _prepared(node: Node) -> Node:
@@ -146,13 +158,13 @@ class _Translation:
         operands = node["children"]
         match node["type"], operands:
             case "COMPARE_IN" | "COMPARE_NOT_IN", _:
-                return node | {"children": with_typed_literals(operands, builder)}
+                return node | {"children": with_typed_literals(with_comparable_json(operands, builder), builder)}
             case "GROUPING_FUNCTION", _:
                 return builder.parser.expression("CAST($bits AS INTEGER)", bits=node)
             case "OPERATOR_COALESCE" | "ARRAY_CONSTRUCTOR", _:
                 return node | {"children": with_typed_literals(self._branches(operands), builder)}
             case "ARRAY_EXTRACT", [_, index] if not _is_plain_subscript(index):
-                return builder.call("_subscript", *operands)
+                return builder.call("_subscript", *operands, in_place_from=1 if is_foldable(index) else None)
             case "ARRAY_SLICE", [array, *bounds] if len(bounds) == 2 and not all(map(_is_plain_subscript, bounds)):
                 # An empty list stands for a missing bound.
                 defaults = [builder.parser.expression(text) for text in ("1", "2147483647")]
@@ -189,7 +201,7 @@ class _Translation:
         return query | {"select_list": columns}
 
     def _narrowed(self, node: Node) -> Node:
-        return node if is_constant(node) else self._builder.call("_narrowed", node)
+        return node if is_constant(node) or is_unpacked(node) else self._builder.call("_narrowed", node)
 
     def _any(self, node: Node) -> Node:
         """Translate ``x = ANY(array)``, which the parser has turned into ``x = ANY(SELECT unnest(array))``."""

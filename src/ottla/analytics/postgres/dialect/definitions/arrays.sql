@@ -5,6 +5,11 @@ FUNCTION _subscript(items, place) AS items[place];
 FUNCTION _slice(items array, low, high) AS items[low + greatest(1 - low, 0):high + greatest(-high, 0)];
 FUNCTION _slice(items, low, high) AS items[low:high];
 
+-- To PostgreSQL, ARRAY[] and array_agg() of arrays make one array of two dimensions. To DuckDB, its elements are lists.
+FUNCTION one_dimension(items arrays) AS
+    if(items IS NULL, items, pg._fail('arrays of several dimensions are not supported: use lists such as [[1], [2]], or list()'));
+FUNCTION one_dimension(items) AS items;
+
 FUNCTION array_length(items array, dimension) AS pg.array_upper(items, dimension);
 FUNCTION array_upper(items, dimension) AS pg._upper_bound(items, items[1], dimension);
 FUNCTION _upper_bound(items, element array, dimension) AS nullif(array_length(items, dimension), 0)::INTEGER;
@@ -24,7 +29,8 @@ FUNCTION array_to_string(items, separator) AS if(items IS NULL OR separator IS N
 
 -- No array contains NULL.
 FUNCTION "@>"(a array, b array) AS if(a IS NULL, NULL, a @> b AND list_count(b) = len(b));
-FUNCTION "@>"(a json|nested, b) AS pg._fail('the operator @> is not supported for jsonb: compare the fields with ->>')::BOOLEAN;
+FUNCTION "@>"(a json|nested, b) AS pg._json_contains(a, b);
+FUNCTION "@>"(a, b json) AS pg._json_contains(a, b);
 FUNCTION "<@"(a, b) AS pg."@>"(b, a);
 
 FUNCTION series_to_array(low int4, high int4) AS generate_series(low, high)::INTEGER[];

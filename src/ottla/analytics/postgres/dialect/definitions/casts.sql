@@ -25,13 +25,22 @@ FUNCTION _for_integer(x text) AS
 FUNCTION _for_integer(x) AS x;
 FUNCTION _for_bytea(x text) AS if(starts_with(x, '\x'), unhex(x[3:]), if(contains(x, '\'), x::BLOB, encode(x)));
 FUNCTION _for_bytea(x) AS x;
+-- Other values would be padded, and compared without their trailing spaces.
+FUNCTION _characters(x, size) AS if(
+    length(x) < size OR x[size] = ' ',
+    pg._fail('character(n) of a shorter value is not supported: cast to varchar(n), and pad with rpad()'),
+    left(x, size)
+);
 FUNCTION _for_time(x timestamptz) AS x::TIMESTAMP;
 FUNCTION _for_time(x) AS x;
 -- DuckDB takes the first number for the year, and PM, CET or an offset after a space for the name of a zone.
 FUNCTION _for_instant(x text) AS CASE
     WHEN regexp_matches(x, '^\s*\d\d?\D') THEN pg._fail('write the date "' || x || '" as YYYY-MM-DD')
     WHEN regexp_matches(x, ':[\d.]+ *[A-Za-z][\w:+-]*\s*$') AND NOT regexp_matches(x, '\d *(Z|UTC|GMT)\s*$')
-        THEN pg._fail('write the time "' || x || '" with 24 hours, and with an offset or a zone such as Europe/Oslo')
+        THEN regexp_replace(x, ' *[A-Za-z]+\s*$', '') || coalesce(
+            printf('%+03d', pg._zone_hours(regexp_extract(x, '\d *([A-Za-z]+)\s*$', 1))),
+            pg._fail('write the time "' || x || '" with 24 hours, and with an offset or a zone such as Europe/Oslo')
+        )
     ELSE regexp_replace(x, '(:[\d.]+) +([+-]\d)', '\1\2')
 END;
 FUNCTION _for_instant(x) AS x;
@@ -74,7 +83,8 @@ FUNCTION _scalar_text(x interval) AS regexp_replace(
     regexp_replace(replace(x::VARCHAR, 'month', 'mon'), '(-1 (year|mon|day))\b', '\1s', 'g'),
     '(-\d+ \w+ )(\d)', '\1+\2', 'g'
 );
-FUNCTION _scalar_text(x nested) AS to_json(x)::VARCHAR;
+FUNCTION _scalar_text(x nested) AS pg._document(x)::VARCHAR;
+FUNCTION _scalar_text(x tuple) AS if(x IS NULL, NULL, pg._fail('the text of a row is not supported: use to_json()'))::VARCHAR;
 FUNCTION _scalar_text(x) AS x::VARCHAR;
 
 FUNCTION _float_text(x, exponent_from) AS CASE
@@ -86,7 +96,7 @@ FUNCTION _float_text(x, exponent_from) AS CASE
     ELSE regexp_replace(x::VARCHAR, '\.0$', '')
 END;
 
-FUNCTION _array_text(items, element array|nested|json) AS to_json(items)::VARCHAR;
+FUNCTION _array_text(items, element array|nested|json) AS pg._document(items)::VARCHAR;
 FUNCTION _array_text(items, element) AS '{' || array_to_string(list_transform(
     list_transform(items, lambda _item: pg._scalar_text(_item)),
     lambda _text: CASE

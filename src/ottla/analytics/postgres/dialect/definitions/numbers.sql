@@ -11,8 +11,15 @@ FUNCTION "/"(a interval, b number) AS if(b = 0 AND a IS NOT NULL, pg._fail('Divi
 
 -- A division of doubles gives the whole part, and another one 15 digits of the exact remainder: 0.3 / 0.1 is 3.
 FUNCTION _quotient(a, b) AS invoke(
-    lambda _whole: _whole::DECIMAL(38, 18) + pg._digits((a - _whole * b)::DOUBLE // b::DOUBLE)::DECIMAL(38, 18),
-    trunc(a::DOUBLE // b::DOUBLE)::HUGEINT
+    lambda _whole: _whole::DECIMAL(38, {{places}})
+        + pg._digits((a - _whole * b)::DOUBLE // b::DOUBLE)::DECIMAL(38, {{places}}),
+    trunc(pg._precise(a::DOUBLE // b::DOUBLE))::HUGEINT
+);
+-- If a large result has left fewer places for the others, they must keep about six digits.
+FUNCTION _precise(x) AS if(
+    {{places}} < 18 AND abs(round(x, {{places}}) - x) > 5e-6 * abs(x),
+    pg._fail('quotients or means of this query differ too much in size for 38 digits: cast their operands to float'),
+    x
 );
 FUNCTION _digits(x real) AS printf('%.6g', x::DOUBLE);
 FUNCTION _digits(x) AS printf('%.15g', x::DOUBLE);
@@ -25,9 +32,9 @@ FUNCTION "*"(a long_fraction, b quotient) AS pg._product(a, b);
 FUNCTION "*"(a interval, b numeric) AS a * b::DOUBLE;
 FUNCTION "*"(a numeric, b interval) AS b * a::DOUBLE;
 
--- With 18 decimal places. DuckDB's own product would have up to 36, and overflow at 100.
-FUNCTION _product(a, b) AS (trunc(a) * b)::DECIMAL(38, 18) + ((a % 1) * trunc(b))::DECIMAL(38, 18)
-    + ((a % 1)::DECIMAL(19, 18) * (b % 1)::DECIMAL(19, 18))::DECIMAL(38, 18);
+-- With the places of a quotient. DuckDB's own product would have up to 36, and overflow at 100.
+FUNCTION _product(a, b) AS (trunc(a) * b)::DECIMAL(38, {{places}}) + ((a % 1) * trunc(b))::DECIMAL(38, {{places}})
+    + ((a % 1)::DECIMAL(19, 18) * (b % 1)::DECIMAL(19, 18))::DECIMAL(38, {{places}});
 
 FUNCTION "+"(a real, b exact) AS a::DOUBLE + b::DOUBLE;
 FUNCTION "+"(a exact, b real) AS a::DOUBLE + b::DOUBLE;
@@ -56,6 +63,17 @@ FUNCTION round(x integer) AS x::DOUBLE;
 FUNCTION round(x exact, places) AS pg._with_places(round(pg._numeric(x), places), places);
 FUNCTION trunc(x integer|real) AS trunc(x::DOUBLE);
 FUNCTION trunc(x exact, places) AS pg._with_places(trunc(pg._numeric(x), places), places);
+-- DuckDB takes only constant places for a decimal. These results keep the scale of x.
+FUNCTION _round_by_row(x exact, places) AS invoke(
+    lambda _number, _step: _number - _number % _step + if(2 * abs(_number % _step) >= _step, sign(_number), 0) * _step,
+    pg._numeric(x) * 1.0, pg._step(pg._numeric(x) * 1.0, places)
+);
+FUNCTION _round_by_row(x, places) AS round(x, places);
+FUNCTION _trunc_by_row(x exact, places) AS pg._numeric(x) * 1.0 - pg._numeric(x) * 1.0 % pg._step(pg._numeric(x) * 1.0, places);
+FUNCTION _trunc_by_row(x, places) AS trunc(x, places);
+FUNCTION _step(x, places) AS cast_to_type(
+    '1e' || -if(places > pg._scale(x), pg._scale(x), places), from_json(' null', '"DECIMAL(38,' || pg._scale(x) || ')"')
+);
 FUNCTION _with_places(x, places) AS cast_to_type(x, round(0::DECIMAL(38, 37), places));
 FUNCTION ceil(x integer|real) AS ceil(x::DOUBLE);
 FUNCTION ceil(x numeric) AS ceil(x * 1.0);
@@ -76,23 +94,49 @@ FUNCTION _bucket(below, buckets) AS invoke(lambda _below: CASE
     WHEN _below >= buckets THEN buckets + 1
     ELSE _below + 1
 END::INTEGER, below);
+FUNCTION pg_size_pretty(size) AS CASE
+    WHEN abs(size) < 10240 THEN pg._text(size) || ' bytes'
+    WHEN abs(size) < 20479 * 2 ** 9 THEN pg._in_units(size, 10) || ' kB'
+    WHEN abs(size) < 20479 * 2 ** 19 THEN pg._in_units(size, 20) || ' MB'
+    WHEN abs(size) < 20479 * 2 ** 29 THEN pg._in_units(size, 30) || ' GB'
+    WHEN abs(size) < 20479 * 2 ** 39 THEN pg._in_units(size, 40) || ' TB'
+    ELSE pg._in_units(size, 50) || ' PB'
+END;
+FUNCTION _in_units(size, bits) AS pg._carry(trunc(size)::HUGEINT, 1::HUGEINT << bits);
 FUNCTION to_hex(x int4) AS lower(to_hex(x::BIGINT & 4294967295));
 FUNCTION to_hex(x integer) AS lower(to_hex(x));
 
+-- DuckDB cannot sum intervals. So their months, days and microseconds are digits of one integer.
+FUNCTION _summand(x interval) AS
+    ((year(x) * 12 + month(x))::HUGEINT * 4294967296 + day(x)) * 147573952589676412928 + epoch_us(x - date_trunc('day', x));
+FUNCTION _summand(x) AS x;
+FUNCTION _interval_summand(x interval) AS pg._summand(x);
+FUNCTION _interval_summand(x) AS NULL::HUGEINT;
+FUNCTION _interval_sum(total) AS invoke(
+    lambda _days: to_months(pg._carry(_days, 4294967296)::INTEGER)
+        + to_days((_days - pg._carry(_days, 4294967296) * 4294967296)::INTEGER)
+        + to_microseconds((total - _days * 147573952589676412928)::BIGINT),
+    pg._carry(total, 147573952589676412928)
+);
+FUNCTION _carry(n, base) AS (n + sign(n) * (base // 2)) // base;
+
 -- The second argument has the type of the aggregate's argument.
+FUNCTION _sum(total, x interval) AS pg._interval_sum(total);
 FUNCTION _sum(total, x int4) AS total::BIGINT;
 FUNCTION _sum(total, x real) AS total::FLOAT;
 FUNCTION _sum(total, x) AS total;
-FUNCTION _avg(mean float, x exact) AS mean::VARCHAR::DECIMAL(38, 18);
+FUNCTION _avg(mean float, x exact) AS pg._precise(mean)::VARCHAR::DECIMAL(38, {{places}});
 FUNCTION _avg(mean, x) AS mean;
+FUNCTION _mean(mean, x interval, total, size) AS pg._interval_sum(total) / size::DOUBLE;
+FUNCTION _mean(mean, x, total, size) AS pg._avg(mean, x);
 FUNCTION _unless_constant(statistic, x_squares, y_squares) AS
     if(x_squares != 0 AND y_squares != 0, coalesce(statistic, 'NaN'::DOUBLE), NULL);
 FUNCTION _as_double(x number) AS x::DOUBLE;
 FUNCTION _as_double(x) AS x;
 
--- At most 20 digits before the point, which leaves 18 for the fraction of a common type.
+-- Leaves the places of a quotient for the fraction of a common type.
 FUNCTION _narrowed(x long_whole) AS cast_to_type(x, from_json(' null', printf(
-    '"DECIMAL(%d,%d)"', least(pg._precision(x), '20'::INTEGER + pg._scale(x)), pg._scale(x)
+    '"DECIMAL(%d,%d)"', least(pg._precision(x), '38'::INTEGER - '{{places}}'::INTEGER + pg._scale(x)), pg._scale(x)
 )));
 FUNCTION _narrowed(x) AS x;
 FUNCTION _precision(x) AS regexp_extract(typeof([x]), '\d+')::INTEGER;

@@ -9,7 +9,11 @@ FUNCTION "||"(a bytea, b bytea|text) AS a || b::BLOB;
 FUNCTION "||"(a, b) AS pg._text(a) || pg._text(b);
 
 -- DuckDB counts a negative start from the end, and a negative length backwards.
-FUNCTION substring(string text|null, start text) AS pg._fail('a computed regular expression is not supported')::VARCHAR;
+FUNCTION substring(string text|null, start text) AS invoke(
+    lambda _pattern, _has_group: if(_has_group, regexp_extract_all(string, _pattern || '()', 1), regexp_extract_all(string, _pattern))[1],
+    pg._computed_pattern(pg._unambiguous(start), ''),
+    regexp_matches(regexp_replace(start, '(?s)\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|\(\?', '', 'g'), '\(')
+);
 FUNCTION substring(string text|null, start) AS substring(string, start + greatest(1 - start, 0));
 FUNCTION substring(string text|null, start, size) AS if(
     size < 0 AND string IS NOT NULL AND start IS NOT NULL,
@@ -82,17 +86,87 @@ FUNCTION quote_ident(word) AS if(
     '"' || replace(word, '"', '""') || '"'
 );
 
--- A computed pattern or replacement cannot be translated, so it must mean the same to RE2.
-FUNCTION _checked_pattern(pattern, options) AS if(
-    regexp_matches(pattern, '\\[a-ce-zA-CE-Z]|\[[:.=]|^\(\?[^:]'),
-    pg._fail('a computed regular expression cannot have flags, classes or escapes other than \d'),
-    options || pattern
+-- What patterns.py and templates.py do for constants, these do for each row. They refuse more.
+FUNCTION _computed_pattern(pattern, flags) AS invoke(lambda _flags, _body: CASE
+    WHEN regexp_matches(_flags, '[^gics]') THEN pg._fail('a computed regular expression can have only the flags g, i, c and s')
+    WHEN regexp_matches(_body, '\[[.=]|\[:[<>]|\(\?[^:]|\\x[0-9a-fA-F]{3}|^\*\*\*')
+        THEN pg._fail('the computed regular expression ' || pattern || ' is not supported')
+    ELSE if(regexp_matches(_flags, 'i[^c]*$'), '(?is)', '(?s)') || concat('', array_to_string([
+        coalesce(pg._computed_atom(_atom), pg._fail('a computed regular expression cannot have word boundaries'))
+        FOR _atom IN regexp_extract_all(_body, '(?s)\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|[^\\\[]+|.')
+    ], '')) || left(_body || _flags, 0)
+END, flags || regexp_extract(pattern, '^\(\?([a-z]+)\)', 1), regexp_replace(pattern, '^\(\?[a-z]+\)', ''));
+FUNCTION _computed_atom(atom) AS CASE
+    WHEN atom IN ('\m', '\M', '\y', '\Y') THEN NULL
+    WHEN starts_with(atom, '[') THEN array_to_string([
+        coalesce(MAP {
+            '\w': '\pL\pN_', '\s': '\t-\r\pZ', '[:alpha:]': '\pL', '[:alnum:]': '\pL\pN', '[:upper:]': '\p{Lu}', '[:lower:]': '\p{Ll}'
+        }[_member], _member) FOR _member IN regexp_extract_all(atom, '(?s)\\.|\[:\w+:\]|.')
+    ], '')
+    ELSE coalesce(MAP {
+        '\w': '[\pL\pN_]', '\W': '[^\pL\pN_]', '\s': '[\t-\r\pZ]', '\S': '[^\t-\r\pZ]', '\b': '\x08', '\B': '\\', '\Z': '\z'
+    }[atom], atom)
+END;
+-- PostgreSQL takes the longest match. RE2 agrees unless it has a choice, or chooses among words of which none starts another.
+FUNCTION _unambiguous(pattern) AS invoke(lambda _shape, _words: if(
+    contains(_shape, '|') AND NOT (
+        regexp_full_match(pattern, '\^?(\((\?:)?)?[^\\.*+?()\[{^$]*\)?\$?')
+        AND list_count(flatten([[1 FOR _other IN _words IF starts_with(_word, _other)] FOR _word IN _words])) = len(_words)
+    )
+    OR regexp_matches(_shape, '[*+?}].*\(.*\)[*?]')
+    OR regexp_matches(_shape, '[*+?}]\?') AND regexp_matches(regexp_replace(_shape, '[*+?}]\?', '', 'g'), '[*+?}]'),
+    pg._fail('the computed regular expression ' || pattern || ' could match in several ways: write it as a literal'),
+    pattern
+),
+    regexp_replace(regexp_replace(pattern, '(?s)\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|[\n]', 'x', 'g'), '\(\?', '(', 'g'),
+    string_split(lower(regexp_replace(pattern, '\(\?:|[()^$]', '', 'g')), '|')
 );
-FUNCTION _checked_replacement(new) AS
-    if(regexp_matches(new, '\\($|[^1-9])'), pg._fail('a computed replacement can have only the escapes \1 to \9'), new);
+FUNCTION _computed_similar(pattern) AS if(
+    regexp_matches(pattern, '\(\?|\\"'),
+    pg._fail('invalid pattern of SIMILAR TO'),
+    concat('', array_to_string([
+        coalesce(MAP {'%': '.*', '_': '.', '.': '\.', '^': '\^', '$': '\$'}[_sign], _sign)
+        FOR _sign IN regexp_extract_all(pattern, '(?s)\\.|\[\^?\]?(?:\[:\w+:\]|\\.|[^\]])*\]|.')
+    ], '')) || left(pattern, 0)
+);
+FUNCTION _computed_replacement(new) AS concat('', array_to_string([
+    CASE _escape WHEN '\&' THEN '\0' WHEN '\' THEN '\\' ELSE _escape END
+    FOR _escape IN regexp_extract_all(new, '(?s)\\[&\\1-9]|\\|[^\\]+')
+], '')) || left(new, 0);
+FUNCTION _is_duckdb_format(template) AS
+    regexp_matches(template, '\{.*\}') AND NOT regexp_matches(replace(template, '%%', ''), '%(\d+\$)?-*\d*[sIL]');
+FUNCTION _computed_format(template, texts) AS list_reduce(
+    [{result: _part, place: 0} FOR _part IN regexp_extract_all(template, '(?s)%%|%(?:[1-9]\d*\$)?-*(?:[1-9]\d{0,5})?[sIL]|%|[^%]+')],
+    lambda _done, _next: CASE
+        WHEN _next.result = '%' THEN pg._fail('format() supports %s, %I, %L and %%, with fixed widths')
+        WHEN _next.result = '%%' THEN {result: _done.result || '%', place: _done.place}
+        WHEN NOT starts_with(_next.result, '%') THEN {result: _done.result || _next.result, place: _done.place}
+        ELSE invoke(
+            lambda _place: {result: _done.result || pg._formatted(_next.result, texts, _place), place: _place},
+            coalesce(TRY_CAST(regexp_extract(_next.result, '(\d+)\$', 1) AS INTEGER), _done.place + 1)
+        )
+    END,
+    {result: '', place: 0}
+).result;
+FUNCTION _formatted(specifier, texts, place) AS invoke(
+    lambda _formatted, _width: if(
+        contains(specifier, '-'), _formatted || repeat(' ', _width - length(_formatted)), repeat(' ', _width - length(_formatted)) || _formatted
+    ),
+    CASE
+        WHEN place > len(texts) THEN pg._fail('too few arguments for format()')
+        WHEN ends_with(specifier, 's') THEN coalesce(texts[place], '')
+        WHEN ends_with(specifier, 'L') THEN coalesce(pg.quote_literal(texts[place]), 'NULL')
+        ELSE coalesce(pg.quote_ident(texts[place]), pg._fail('null values cannot be formatted as an SQL identifier'))
+    END,
+    ('0' || regexp_extract(specifier, '(\d*).$', 1))::INTEGER
+);
+
+-- Whether any verdict is `decisive`, with NULL for unknown.
+FUNCTION _has_verdict(verdicts, decisive) AS
+    CASE WHEN list_contains(verdicts, decisive) THEN true WHEN list_count(verdicts) = len(verdicts) THEN false END;
 FUNCTION _regexp_substring(string, pattern, group_count) AS regexp_extract_all(string, pattern, least(group_count, 1))[1];
 FUNCTION _regexp_split(string, pattern, group_count) AS if(
     list_contains(regexp_extract_all(string, pattern), '') AND string != '' AND NOT regexp_full_match(pattern, '\(\?\w+\)'),
     pg._fail('splitting at an empty match is not supported'),
-    regexp_split_to_array(string, pattern)
+    regexp_split_to_array(string || left(pattern, 0), pattern)
 );

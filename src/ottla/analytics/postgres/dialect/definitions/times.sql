@@ -16,11 +16,35 @@ FUNCTION _extract_epoch(x date) AS epoch(x)::DECIMAL(20, 0);
 FUNCTION _extract_epoch(x interval) AS
     (epoch_us(x - to_years(year(x)::INTEGER)) + year(x) * 31557600000000)::DECIMAL(19, 0) * 0.000001;
 FUNCTION _extract_epoch(x) AS epoch_us(x)::DECIMAL(19, 0) * 0.000001;
+-- For a computed field. All branches must bind, so those that some types lack are computed too.
+FUNCTION _extract_by_row(field, x) AS CASE
+    WHEN regexp_full_match(field, '(?i)s|sec(ond)?s?') THEN date_part(replace(field, field, 'us'), x)::DECIMAL(19, 0) * 0.000001
+    WHEN regexp_full_match(field, '(?i)ms|m(illi)?sec(ond)?s?') THEN date_part(replace(field, field, 'us'), x)::DECIMAL(19, 0) * 0.001
+    WHEN lower(field) = 'epoch' THEN pg._extract_epoch(x)
+    WHEN lower(field) = 'julian' THEN date_part(field, x)::DECIMAL(26, 6)
+    WHEN regexp_full_match(field, '(?i)y|yrs?|years?') AND typeof(x) != 'INTERVAL' AND date_part(field, x) <= 0
+        THEN date_part(field, x)::BIGINT - 1
+    ELSE date_part(field, x)::BIGINT
+END;
 
 -- A century starts with its year 1.
 FUNCTION _truncate_years(field, x interval, years) AS date_trunc(field, x);
 FUNCTION _truncate_years(field, x, years) AS
     cast_to_type(make_timestamp((year(x) - 1) // years * years + 1, 1, 1, 0, 0, 0), x);
+FUNCTION _truncate_by_row(field, x) AS CASE
+    WHEN regexp_full_match(field, '(?i)c|cent|century|centuries') THEN pg._truncate_years(field, x, 100)
+    WHEN regexp_full_match(field, '(?i)mils?|millennium|millennia') THEN pg._truncate_years(field, x, 1000)
+    ELSE date_trunc(field, x)
+END;
+
+-- PostgreSQL rounds a half away from the year 2000.
+FUNCTION _rounded_timestamp(x, digits) AS if(isfinite(x), make_timestamp(
+    946684800000000 + pg._carry(epoch_us(x) - 946684800000000, (10 ** (6 - digits))::BIGINT) * (10 ** (6 - digits))::BIGINT
+), x);
+
+FUNCTION make_interval(years, months, weeks, days, hours, mins, secs) AS
+    to_months(12 * years::INTEGER + months::INTEGER) + to_days(7 * weeks::INTEGER + days::INTEGER)
+    + to_minutes(60 * hours::BIGINT + mins::BIGINT) + to_microseconds((secs::DOUBLE * 1000000)::BIGINT);
 
 FUNCTION date_bin(stride, x timestamptz|date, origin) AS
     timezone('UTC', pg._bin(stride::INTERVAL, timezone('UTC', x::TIMESTAMPTZ), timezone('UTC', origin::TIMESTAMPTZ)));
@@ -39,12 +63,17 @@ FUNCTION age(x date|timestamp|timestamptz) AS age(current_date::TIMESTAMP, x::TI
 
 FUNCTION _at_time_zone(zone, x date|text) AS timezone(zone, x::TIMESTAMPTZ);
 FUNCTION _at_time_zone(zone, x) AS timezone(zone, x);
--- To PostgreSQL, CET has no summer time, and UTC+3 is west of Greenwich.
-FUNCTION _checked_zone(zone text) AS if(
-    NOT regexp_matches(zone, '(?i)^(UTC|GMT)$|/'),
-    pg._fail('the time zone "' || zone || '" is not supported: give a name such as Europe/Oslo'),
-    zone
-);
+-- To PostgreSQL, an abbreviation such as CET has no summer time, and UTC+3 is west of Greenwich.
+FUNCTION _checked_zone(zone text) AS CASE
+    WHEN pg._zone_hours(zone) IS NOT NULL THEN printf('Etc/GMT%+d', -pg._zone_hours(zone))
+    WHEN NOT regexp_matches(zone, '(?i)/|^([a-z-]{5,}|Cuba|Eire|Iran|Zulu|GB|NZ|PRC|ROK|EST5EDT|CST6CDT|MST7MDT|PST8PDT)$')
+        THEN pg._fail('the time zone "' || zone || '" is not supported: give a name such as Europe/Oslo')
+    ELSE zone
+END;
+FUNCTION _zone_hours(abbreviation) AS MAP {
+    'HST': -10, 'PST': -8, 'PDT': -7, 'MST': -7, 'MDT': -6, 'CST': -6, 'CDT': -5, 'EST': -5, 'EDT': -4, 'UTC': 0, 'GMT': 0,
+    'UCT': 0, 'WET': 0, 'Z': 0, 'BST': 1, 'CET': 1, 'MET': 1, 'CEST': 2, 'EET': 2, 'EEST': 3, 'JST': 9
+}[upper(abbreviation)];
 FUNCTION _checked_zone(zone) AS zone;
 
 -- For to_char().
