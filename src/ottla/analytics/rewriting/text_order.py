@@ -66,7 +66,15 @@ def _ordered_json(engine: Engine, statement: Statement, marked: UnsortedText | N
         return node
 
     json.loads(plan, object_hook=visit)
-    return sum(json.dumps(operand.get("return_type")).count('"alias": "JSON"') for operand in ordered)
+    return sum(json.dumps(_type_of(operand)).count('"alias": "JSON"') for operand in ordered)
+
+
+def _type_of(operand: Node) -> Node:
+    """Return the type of an operand before any cast to text, which some functions add."""
+    kind: Node = operand.get("return_type", {})
+    if operand.get("type") == "OPERATOR_CAST" and kind == {"id": "VARCHAR"}:
+        return _type_of(operand.get("child") or operand["children"][0])
+    return kind
 
 
 def _ordered_operands(node: Node) -> Iterator[Node]:
