@@ -104,6 +104,13 @@ def test_standard_sql_answers_what_the_server_rejects_from_the_rows_of_the_strea
     assert 'Referenced column "missing" not found' in notices
 
 
+def test_dates_that_are_sorted_as_text_have_a_warning(tab: ConsolePage, producer: Producer, topic: str) -> None:
+    producer.send(topic, b'{"day": "17-03-2025"}')
+    producer.flush()
+    _, notices = answer(tab, f'SELECT max(day) FROM "{topic}"')
+    assert "day is text" in notices
+
+
 def test_bad_records_are_skipped_with_a_warning(tab: ConsolePage, producer: Producer, topic: str) -> None:
     producer.send_many(topic, [*[b'{"n": 1}'] * 30, b"offline", b"offline"], partition=0)
     producer.flush()

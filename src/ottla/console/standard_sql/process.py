@@ -59,13 +59,13 @@ def _run(request: Request) -> Answer:
     """Run the statement. A user cannot ask to skip bad records, so that is done after the first, with a warning."""
     connection = _connect(request, "error")
     try:
-        return _answer(connection.sql(request.sql))
+        return _answer(*_start(connection, request.sql))
     except BadRecordError as error:
         example = str(error)[:_MESSAGE_CHARACTERS_MAX]
     connection.close()
     connection = _connect(request, "skip")
-    result = connection.sql(request.sql)
-    answer = _answer(result)
+    result, warnings = _start(connection, request.sql)
+    answer = _answer(result, warnings)
     for topic, count in result.skipped.items():
         records = f"1 bad record of {topic} was" if count == 1 else f"{count:,} bad records of {topic} were"
         answer.warnings.append(f"The result is incomplete: {records} skipped.")
@@ -86,9 +86,15 @@ def _connect(request: Request, bad_records: Literal["error", "skip"]) -> Connect
     return connection
 
 
-def _answer(result: Result) -> Answer:
+def _start(connection: Connection, sql: str) -> tuple[Result, list[str]]:
+    """Return the result of a statement, and its warnings."""
+    warnings: list[str] = []
+    connection.warn = warnings.append
+    return connection.sql(sql), warnings
+
+
+def _answer(result: Result, warnings: list[str]) -> Answer:
     rows: list[msgspec.Raw] = []
-    warnings = []
     size = 0
     for row in _encoded_rows(result):
         size += len(row)
