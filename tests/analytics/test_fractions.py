@@ -168,6 +168,7 @@ def test_a_write_that_fits_or_is_a_mistake_leaves_a_table_exact(db, tmp_path):
     db.register("once", rows.to_reader())
     db.sql("CREATE TABLE kept AS SELECT id, x FROM tenths; INSERT INTO kept FROM frame; INSERT INTO kept FROM once")
     db.sql(f"COPY kept TO '{tmp_path}/out.csv'; COPY (FROM kept) TO '{tmp_path}/out.csv'")
+    db.sql(f"EXPLAIN INSERT INTO kept FROM read_csv('{tmp_path}/out.csv', types = ['BIGINT', 'DOUBLE'])")
     for mistake in ("SELECT id, y FROM frame", "FROM missing", f"FROM read_json('{tmp_path}/missing.json')"):
         with pytest.raises(duckdb.Error):
             db.sql(f"INSERT INTO kept {mistake}")

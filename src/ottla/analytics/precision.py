@@ -95,10 +95,10 @@ class Precision:
         return bool(targets)
 
     def _is_valid(self, statement: Statement) -> bool:
-        """Return False if a statement has no plan because of a mistake, which must not change a table."""
+        """Return False if a statement has no plan because of a mistake, or is an EXPLAIN. Neither changes a table."""
         try:
             self._engine.submit(f"EXPLAIN {statement.sql}", statement.parameters, "rows").close()
-        except (duckdb.BinderException, duckdb.CatalogException, duckdb.IOException):
+        except (duckdb.BinderException, duckdb.CatalogException, duckdb.IOException, duckdb.ParserException):
             return False
         return True
 
