@@ -16,7 +16,7 @@ from msgspec import Struct
 from ottla.client import ErrorCode, KafkaError, NewTopic, Producer
 from ottla.operations.applications.loss_counts import FAILED, UNREADABLE
 from ottla.runtime.logging import get_logger
-from ottla.services.errors import causes
+from ottla.services.errors import causes, describe
 from ottla.sql.execution.cluster import Cluster
 from ottla.sql.server_settings import ProcessingLogSettings
 from ottla.streams.errors import RecordError
@@ -164,7 +164,8 @@ class ProcessingLog:
                     for receipt in [await producer.send_soon(topic, entry) for entry in entries]:
                         await receipt
         except (KafkaError, OSError) as error:
-            log.warning("the processing log cannot be written", query=self._query_id, topic=topic, reason=error)
+            reason = describe(error)
+            log.warning("the processing log cannot be written", query=self._query_id, topic=topic, reason=reason)
 
     def _add(self, kind: str, message: str, **details: Any) -> None:
         self._entries += 1
