@@ -18,8 +18,8 @@ cdef Py_ssize_t _word(bytes data, Py_ssize_t position, Py_ssize_t end, bytes wor
 @cython.locals(start=Py_ssize_t)
 cdef Py_ssize_t _value(bytes data, Py_ssize_t position, Py_ssize_t end, int kind) except -2
 
-@cython.locals(index=Py_ssize_t, byte="unsigned char")
-cdef Py_ssize_t _string(bytes data, Py_ssize_t position, Py_ssize_t end) except -2
+@cython.locals(byte="unsigned char")
+cdef Py_ssize_t _string(bytes data, Py_ssize_t position, Py_ssize_t end, int kind) except -2
 
 @cython.locals(start=Py_ssize_t)
 cdef Py_ssize_t _digits(bytes data, Py_ssize_t position, Py_ssize_t end) except -2

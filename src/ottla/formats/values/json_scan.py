@@ -1,6 +1,6 @@
 """Finds the values of flat JSON objects, without creating an object for any of them.
 
-It accepts a subset of JSON: known names in a known order, strings without escapes, and numbers without exponents.
+It accepts a subset of JSON: known names in a known order, and numbers without exponents.
 Like ``records.columns``, it is compiled with the types in ``json_scan.pxd`` and with index checks. It has no pointers.
 
 The private functions take the position of a token and the end of its record. They return the position after the token,
@@ -20,8 +20,8 @@ def scan_objects(data: bytes, ends: Sequence[int], names: list[bytes], kinds: by
     """Cut ``data`` before and after each value. Return None if a record is not in the subset.
 
     ``ends`` has 0 and the end of each record. ``names`` have their quotes. ``kinds`` has a letter for each: string,
-    integer, number or boolean. Return the cuts, and for one field after the other the index of each record's piece.
-    That is 0 for a null, a missing field or an empty record.
+    integer, number, boolean, or ``e`` for a string with escapes, which the caller must check. Return the cuts, and for
+    one field after the other the index of each record's piece: 0 for a null, a missing field or an empty record.
     """
     count = len(ends) - 1
     cut_array = array("i", (0,)) * (2 * count * len(names) + 2)
@@ -44,7 +44,7 @@ def scan_objects(data: bytes, ends: Sequence[int], names: list[bytes], kinds: by
             if position < 0:
                 position = _word(data, start, end, b"null")
                 continue
-            quote = 1 if kinds[field] == ord("s") else 0
+            quote = 1 if data[start] == ord('"') else 0
             cuts[piece] = start + quote
             cuts[piece + 1] = position - quote
             pieces[field * count + row] = piece
@@ -77,8 +77,8 @@ def _word(data: bytes, position: int, end: int, word: bytes) -> int:
 
 
 def _value(data: bytes, position: int, end: int, kind: int) -> int:
-    if kind == ord("s"):
-        return _string(data, position, end)
+    if kind in (ord("s"), ord("e")):
+        return _string(data, position, end, kind)
     if kind == ord("b"):
         return max(_word(data, position, end, b"true"), _word(data, position, end, b"false"))
     start = position + 1 if _is_at(data, position, end, ord("-")) else position
@@ -91,15 +91,19 @@ def _value(data: bytes, position: int, end: int, kind: int) -> int:
     return position
 
 
-def _string(data: bytes, position: int, end: int) -> int:
+def _string(data: bytes, position: int, end: int, kind: int) -> int:
     if not _is_at(data, position, end, ord('"')):
         return -1
-    for index in range(position + 1, end):
-        byte = data[index]
+    position += 1
+    while position < end:
+        byte = data[position]
         if byte == ord('"'):
-            return index + 1
+            return position + 1
         if byte == ord("\\") or byte < ord(" "):
-            break
+            if byte < ord(" ") or kind != ord("e"):
+                break
+            position += 1
+        position += 1
     return -1
 
 

@@ -55,6 +55,7 @@ _PLAIN_LOGICAL_TYPES: Final = (None, "date", "time-millis", "timestamp-millis", 
 _NO_UNION: Final = 2
 """What the scanner takes in place of the index of a branch null."""
 _decode_fields: Final = Decoder(dict[str, Raw]).decode
+_decode_strings: Final = Decoder(list[str]).decode
 
 
 def read_keys(keys: Joined, kind: Kind) -> pa.Array:
@@ -104,12 +105,18 @@ class JsonReader:
         data = values.data
         if not data.isascii():
             values.as_text()  # It checks UTF-8.
-        scanned = scan_objects(data, values.ends, list(map(encode, self._kinds)), b"".join(kinds))
+        scanned = scan_objects(data, values.ends, list(map(encode, self._kinds)), b"".join(kinds).replace(b"s", b"e"))
         if scanned is None:
             raise ValueError("a record needs a parser")
         fields = _Fields(data, *scanned, values.count)
+        strings = [number for number, kind in enumerate(kinds) if kind == b"s"] if b"\\" in data else []
+        texts = {
+            number: fields.spans(number).view(pa.string()) for number in {*numbers, *strings} if number is not None
+        }
+        for number in strings:  # Also if no column needs it: a bad escape skips its record.
+            texts[number] = _unescaped(texts[number])
         return [
-            fields.nulls(column) if number is None else _from_text(fields.spans(number).view(pa.string()), column)
+            fields.nulls(column) if number is None else _from_text(texts[number], column)
             for column, number in zip(self._columns, numbers, strict=True)
         ]
 
@@ -242,6 +249,15 @@ def _in_one_order(orders: Iterable[Sequence[str]]) -> list[str]:
         for earlier, later in pairwise(names):
             sorter.add(later, earlier)
     return list(sorter.static_order())
+
+
+def _unescaped(texts: pa.Array) -> pa.Array:
+    """Return the strings that stand between quotes in JSON. Only those with an escape become objects."""
+    has_escape = pc.match_substring(texts, "\\")
+    if not has_escape.true_count:
+        return texts
+    strings = _decode_strings('["' + '","'.join(texts.filter(has_escape).to_pylist()) + '"]')
+    return pc.replace_with_mask(texts, has_escape, arrays.of_values(strings, "string"))
 
 
 def _from_text(texts: pa.Array, column: Column) -> pa.Array:

@@ -225,8 +225,10 @@ def test_long_keys_do_not_wait_in_columns_for_each_row(monkeypatch: pytest.Monke
     assert task.decoded_in_columns == 3000
 
 
-def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "") -> None:
-    """Give each record a batch of its own, so that no other one sends it down the general path."""
+def compare_each(
+    select: str, values: list[bytes], keys: list[bytes | None] | None = None, options: str = "", batch_records: int = 1
+) -> Counter[str]:
+    """By default each record has a batch of its own, so that no other one sends it down the general path."""
     columns = ", ".join(f"{name} {data_type}" for name, data_type in COLUMNS.items())
     (query,) = CommandLog(
         f"CREATE STREAM s (id INT KEY, {columns}) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON'{options});"
@@ -238,12 +240,13 @@ def compare_each(select: str, values: list[bytes], keys: list[bytes | None] | No
     for in_columns in (False, True):
         with pytest.MonkeyPatch.context() as monkeypatch:
             batches = choose_path(monkeypatch, in_columns=in_columns)
-            monkeypatch.setattr(queues, "MERGED_RECORDS", 1)
+            monkeypatch.setattr(queues, "MERGED_RECORDS", batch_records)
             monkeypatch.setattr(queues, "COLUMNS_FACTOR", 1)
             monkeypatch.setattr(partials, "UNCOALESCED_RECORDS", 0)
             outcomes.append(outcome(query, Schemas(None), [backlog], Random(0)))
     assert outcomes[1] == outcomes[0]
     assert batches
+    return batches
 
 
 @pytest.mark.parametrize("is_selected", [True, False])
@@ -259,6 +262,14 @@ def test_each_notation_of_a_value(name: str, is_selected: bool) -> None:
 def test_each_shape_of_an_object(first: bytes) -> None:
     others = [b'{"N":3}', b'{"n":4}', b'{"n":5,"N":6}', b'{"N":7,"n":8}', b"", b"{}", b"null", b'{"\\u006e":9}']
     compare_each("SELECT id, n FROM s", [first, *others * 3])
+
+
+@pytest.mark.parametrize("select", ["SELECT id, word FROM s", "SELECT word, COUNT(*) FROM s GROUP BY word"])
+def test_strings_with_escapes_are_read_in_columns(select: str) -> None:
+    words = [*WORDS, *EXTREME["STRING"], '","', None]
+    values = [json.dumps({"word": word, "tag": tag}).encode() for word, tag in product(words, ("é", None))]
+    batches = compare_each(select, values, batch_records=len(values))
+    assert batches["results"] or batches["state_rows"]
 
 
 def test_each_key_and_timestamp() -> None:
