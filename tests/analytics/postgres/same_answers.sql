@@ -124,3 +124,5 @@ SELECT '{"a":1}'::jsonb IN ('{"a": 1}', '2'), '"a"'::jsonb = '"a"', '{"a":1}'::j
 -- Precisions
 SELECT t::timestamp(2), CAST(t AS timestamp(4)), '2024-01-01 10:00:00.55'::timestamp(1) FROM unnest('{2024-01-01 10:00:00.995,1999-01-01 10:00:00.00505,infinity,NULL}'::text[]) t ORDER BY 1
 SELECT sum(x / 1.0), max(x / 1.0 * 1000) FROM (VALUES (90000000000000000000), (90000000000000000000)) t(x)
+-- Bytes beside text
+SELECT b || 'a', 'é' || b, b || '\x00', b || t, t || b, b || b, t || 'a', 'a' || 1 FROM (VALUES ('\x61'::bytea, 'a'::text)) v(b, t)

@@ -197,6 +197,15 @@ def _is_text_constant(node: Node) -> bool:
     )
 
 
+def _concatenation(builder: Builder, arguments: list[Node]) -> Node | None:
+    match [string_literal(argument) is not None for argument in arguments]:
+        case [False, True]:
+            return builder.call("_with_literal_after", *arguments)
+        case [True, False]:
+            return builder.call("_with_literal_before", *arguments)
+    return None
+
+
 def _sha256(builder: Builder, arguments: list[Node]) -> Node | None:
     """A literal is a ``bytea``, whose hash is one too. DuckDB's hash of text is in hexadecimal."""
     match arguments:
@@ -354,6 +363,7 @@ _RULES: Final[dict[str, _Rule]] = {
     "substring": _substring,
     "round": partial(_rounding, "round"),
     "trunc": partial(_rounding, "trunc"),
+    "||": _concatenation,
     "sha256": _sha256,
     "format": _format,
     "to_char": _to_char,

@@ -5,8 +5,13 @@ FUNCTION "||"(a null, b array) AS b;
 FUNCTION "||"(a array, b) AS list_append(a, b);
 FUNCTION "||"(a, b array) AS list_prepend(a, b);
 FUNCTION "||"(a json, b json) AS pg._fail('the operator || is not supported for jsonb: use json_merge_patch()')::JSON;
-FUNCTION "||"(a bytea, b bytea|text) AS a || b::BLOB;
+FUNCTION "||"(a bytea, b bytea) AS a || b;
 FUNCTION "||"(a, b) AS pg._text(a) || pg._text(b);
+-- Beside a bytea, a literal is one too, while a text makes the result a text.
+FUNCTION _with_literal_after(a bytea, b text) AS a || pg._for_bytea(b);
+FUNCTION _with_literal_after(a, b) AS pg."||"(a, b);
+FUNCTION _with_literal_before(a text, b bytea) AS pg._for_bytea(a) || b;
+FUNCTION _with_literal_before(a, b) AS pg."||"(a, b);
 
 -- DuckDB counts a negative start from the end, and a negative length backwards.
 FUNCTION substring(string text|null, start text) AS invoke(
