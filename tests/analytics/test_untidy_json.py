@@ -22,13 +22,15 @@ LATE = 25_000
 
 @pytest.fixture(scope="module")
 def load(ottla_bootstrap, make_ottla_topic):
-    def load(rows) -> str:
+    def load(rows, *, has_keys: bool = False) -> str:
         topic = make_ottla_topic()
         values = [(row if isinstance(row, str) else json.dumps(row)).encode() for row in rows]
         with Producer(ottla_bootstrap) as producer:
             for start in range(0, len(values), 500):
                 part = values[start : start + 500]
-                producer.send_columns(topic, [None] * len(part), part, [0] * len(part), partition=0)
+                producer.send_columns(
+                    topic, part if has_keys else [None] * len(part), part, [0] * len(part), partition=0
+                )
                 producer.flush()
         return topic
 
@@ -101,6 +103,20 @@ def test_numbers_with_exponents_are_fractions(db, load):
     topic = load(['{"x": 2.5e20, "y": 1e0}', '{"x": 1, "y": 2e0}'])
     assert db.sql(f"SELECT median(y) FROM {topic}").fetchall() == [(1.5,)]
     assert db.sql(f"SELECT max(x * x) FROM {topic}").fetchall() == [(pytest.approx(6.25e40),)]
+
+
+@pytest.mark.parametrize("schema", ["public", "latest"])
+def test_integers_that_overflow_have_128_bits_for_one_statement(db, load, schema):
+    topic = load([{"n": -(2**62), "part": {"list": [2**62], "word": "a"}}, {"n": 7, "part": None}], has_keys=True)
+    db.sql(f"CREATE VIEW numbers AS FROM {schema}.{topic}")
+    rows = db.sql("SELECT n * 4, n // 2, part.list[1] * 4, part IS NULL FROM numbers ORDER BY n").fetchall()
+    assert rows == [(-(2**64), -(2**61), 2**64, False), (28, 3, None, True)]
+    assert db.sql("SELECT column_type FROM (DESCRIBE SELECT n FROM numbers)").fetchall() == [("BIGINT",)]
+
+
+def test_a_late_whole_fraction_makes_a_field_one_of_fractions(db, load):
+    topic = load([{"n": 86.0 if number == 2500 else number} for number in range(5000)])
+    assert db.sql(f"SELECT n // 2 FROM {topic} WHERE n = 7").fetchall() == [(3.5,)]
 
 
 def test_a_sum_that_overflows_is_a_double(db, load):

@@ -6,7 +6,7 @@ directly or through a view or macro, and not if a table, an alias or a common ta
 
 import re
 from collections import Counter
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from copy import copy
 from difflib import get_close_matches
 from typing import Final
@@ -18,6 +18,7 @@ from ottla.analytics.database import identifier
 from ottla.analytics.engines.interface import Engine
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.rewriting.fractions import batch_as
+from ottla.analytics.rewriting.integers import with_hugeints
 from ottla.analytics.rewriting.text_order import remedy
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.latest import changes_schema, latest_query
@@ -29,6 +30,7 @@ from ottla.analytics.settings import TableSettings
 from ottla.analytics.statement import Statement
 
 _LISTS_TABLES: Final = re.compile(r"\b(show|tables|information_schema|duckdb_|pg_|sqlite_)|^\W*desc\w*\W*$")
+_INTEGER_OVERFLOW: Final = re.compile(r"Overflow in \w+ of INT(64|128)")
 _MISSING_TABLE: Final = re.compile(r'Table with name "?(.+?)"? does not exist')
 _MISSING_COLUMN: Final = re.compile(
     "Referenced (column|table) .* not found|does not have a column named|Could not find key|No matching columns"
@@ -73,7 +75,7 @@ class Catalog:
             self._defined_words |= self.statement.words
         lists_tables = _LISTS_TABLES.search(text) is not None
         for topic in names:
-            if lists_tables or topic.lower() in text:
+            if lists_tables or topic.lower() in text or any(view.has_hugeints for view in self._views.get(topic, ())):
                 self._declare(topic)
 
     def declare_missing(self, error: duckdb.Error) -> bool:
@@ -116,19 +118,30 @@ class Catalog:
         is_missing = _MISSING_COLUMN.search(summary) is not None
         if is_missing and statement.respell(summary):
             return True
-        is_widened = False
-        for table in statement.tables.values():
+
+        def may_help(table: Table) -> bool:
             # Any other error may be due to a type, but is more likely a mistake. So is a name that schemas lack.
             may_be_rare = is_missing and table.decoder.is_schemaless and not _is_misspelled(summary, table)
-            if table.is_sampled and (may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS):
-                statement.restart()
-                if table.look_at_all(statement.execution):
-                    table.widenings += 1
-                    is_widened = True
-        is_widened = is_widened or self._read_as_maps()
+            return may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS
+
+        is_widened = self._look_at_all(filter(may_help, statement.tables.values())) or self._read_as_maps()
         if is_widened:
             statement.adapt_spelling(again=True)
         return is_widened
+
+    def avoid_overflow(self, error: duckdb.Error) -> bool:
+        """Return True if inferred types may have caused an overflow, and the statement has wider ones from now on."""
+        statement = self.statement
+        inferred = [table for table in statement.tables.values() if table.decoder.is_schemaless]
+        is_of_integers = _INTEGER_OVERFLOW.search(str(error)) is not None and statement.may_read_hugeints
+        if is_of_integers and inferred and not statement.reads_hugeints:
+            statement.reads_hugeints = True
+            return True
+        if statement.fall_back_to_doubles(error):
+            return True
+        # The scan may have ended before a field's first fraction.
+        small = [table for table in inferred if table.unseen_records() <= LOOK_AHEAD_RECORDS]
+        return is_of_integers and self._look_at_all(small)
 
     def explain(self, error: duckdb.Error) -> duckdb.Error:
         """Return a more helpful error for a table or column that does not fit, and other errors as they are."""
@@ -155,6 +168,17 @@ class Catalog:
             for view in views:
                 view.release()
         self._views.clear()
+
+    def _look_at_all(self, tables: Iterable[Table]) -> bool:
+        """Infer the columns of some tables from all their records. Return True if that widens any."""
+        is_widened = False
+        for table in tables:
+            if table.is_sampled:
+                self.statement.restart()
+                if table.look_at_all(self.statement.execution):
+                    table.widenings += 1
+                    is_widened = True
+        return is_widened
 
     def _read_as_maps(self) -> bool:
         """Give only this statement maps for the structs of very many fields that it names. Return True if any are."""
@@ -219,11 +243,13 @@ class TopicView:
         self._name = qualified(name, latest=latest)
         self._handle = catalog.engine.register(topic, self)
         self._declared_query = ""
+        self.has_hugeints = False
 
     def create(self) -> None:
         query = self._query()
         self._catalog.engine.create_view(self._name, query, self._handle)
         self._declared_query = query
+        self.has_hugeints = self._catalog.statement.reads_hugeints
 
     def drop(self) -> None:
         self._catalog.engine.drop_view(self._name, self._handle)
@@ -278,10 +304,15 @@ class TopicView:
         return changes_schema(decoder) if self._latest else pa.schema([*decoder.schema, *METADATA])
 
     def _query(self) -> str:
-        if not self._latest:
-            return f"FROM {self._handle.name}"
-        table = self._catalog.statement.tables.get(self._topic)
-        return latest_query(self._topic, self._handle.name, None if table is None else table.decoder)
+        statement = self._catalog.statement
+        table = statement.tables.get(self._topic)
+        decoder = None if table is None else table.decoder
+        query = latest_query(self._topic, self._handle.name, decoder) if self._latest else f"FROM {self._handle.name}"
+        if not (statement.reads_hugeints and decoder is not None and decoder.is_schemaless):
+            return query
+        columns = decoder.latest_schema if self._latest else decoder.schema
+        words = self._catalog.words()
+        return with_hugeints(query, (column for column in columns if column.name.lower() in words))
 
 
 def _is_misspelled(summary: str, table: Table) -> bool:

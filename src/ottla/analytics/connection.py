@@ -122,6 +122,8 @@ class Connection:
         """Gets the warnings of statements and writes. By default they are logged."""
         self.reads_doubles = False
         """Whether the tables of later statements have doubles for the fractions without a schema."""
+        self.may_read_hugeints = True
+        """Whether a statement runs again with HUGEINT if the integers of JSON fields overflow."""
         self._writing = Execution(session.cluster)
         """The execution of the current or last write, which can outlast the statement that it reads."""
         self._files = CsvViews(session.catalog, csv, session.thread.outside_limit)
@@ -210,6 +212,7 @@ class Connection:
     def _statement(self, text: str, parameters: Values = None) -> Statement:
         statement = Statement(self._session.cluster, with_lookups(text), _copied(parameters))
         statement.reads_doubles |= self.reads_doubles
+        statement.may_read_hugeints = self.may_read_hugeints
         return statement
 
     def _parse(self, text: str) -> list[Parsed]:

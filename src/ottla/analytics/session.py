@@ -199,7 +199,10 @@ class Session:
         if isinstance(error, CompactedError):
             return self.catalog.statement.execution.is_repeatable
         if isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException):
-            return self.catalog.statement.fall_back_to_doubles(error)
+            try:
+                return self.catalog.avoid_overflow(error)
+            finally:
+                self._end_run()
         if isinstance(error, duckdb.BinderException):
             try:
                 return self.catalog.resolve(error)

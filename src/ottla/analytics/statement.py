@@ -43,6 +43,9 @@ class Statement:
         """Whether it defines a view or a macro in a file, whose other readers lack the macro for conversions."""
         self.reads_doubles = "summarize" in text.lower() and "summarize" in self.words
         """Whether its tables have doubles for the fractions without a schema. SUMMARIZE has no place for a cast."""
+        self.may_read_hugeints = True
+        self.reads_hugeints = False
+        """Whether the integers of the JSON fields that it names have 128 bits, because 64 have overflowed."""
         self.has_fractions = False
         """Whether any of its tables has such fractions."""
         self.may_have_fractions = False

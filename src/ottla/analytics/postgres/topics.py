@@ -111,6 +111,7 @@ class Topics:
             self._connection.sql(f"SET TimeZone = {literal(zone)}").close()
             self._zone = zone
         self._connection.reads_doubles = self._variables.get("fractions") == "double"
+        self._connection.may_read_hugeints = False  # In PostgreSQL, the overflow of a bigint is an error.
         return self._connection
 
 
