@@ -243,10 +243,7 @@ class Deferred(Sequence[Any]):
         return None if data is None else self._serde.deserialize(data)
 
     def __iter__(self) -> Iterator[Any]:
-        if isinstance(self._serde, BulkSerde):
-            with suppress(Exception):
-                return iter(convert_present(self._serde.deserialize_all, list(self.serialized)))
-        return (None if data is None else self._serde.deserialize(data) for data in self.serialized)
+        return iter(deserialize_all(self._serde, list(self.serialized)))
 
 
 class Serialized(list[bytes | None]):
@@ -313,6 +310,14 @@ def convert_present(convert_all: Callable[[list[Any]], list[Any]], column: list[
         return convert_all(column)
     results = iter(convert_all([item for item in column if item is not None]))
     return [None if item is None else next(results) for item in column]
+
+
+def deserialize_all(serde: Serde, column: list[Any]) -> list[Any]:
+    """Deserialize the items of a column that are not None. Raises the error of the first that fails."""
+    if isinstance(serde, BulkSerde):
+        with suppress(Exception):
+            return convert_present(serde.deserialize_all, column)
+    return [None if data is None else serde.deserialize(data) for data in column]
 
 
 def drop_schema_headers(parts: Iterable[Part], column: list[Headers] | None) -> list[Headers] | None:

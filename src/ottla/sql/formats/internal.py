@@ -10,6 +10,7 @@ from typing import Any, Final
 from msgspec.msgpack import Decoder, Encoder, Ext
 
 from ottla.formats.serdes import Serde
+from ottla.streams.batch import BulkSerde
 
 _DECIMAL: Final = 1
 
@@ -24,8 +25,14 @@ def _read_decimal(code: int, data: memoryview) -> Decimal:
     return Decimal(str(data, "ascii"))
 
 
-INTERNAL: Final[Serde] = Serde(
-    "MessagePack", Encoder(decimal_format=_write_decimal).encode, Decoder(ext_hook=_read_decimal).decode
+_encode: Final = Encoder(decimal_format=_write_decimal).encode
+_decode: Final = Decoder(ext_hook=_read_decimal).decode
+INTERNAL: Final[Serde] = BulkSerde(
+    "MessagePack",
+    _encode,
+    _decode,
+    serialize_all=lambda values: list(map(_encode, values)),
+    deserialize_all=lambda items: list(map(_decode, items)),
 )
 
 

@@ -6,6 +6,7 @@ only cache: reads take no memory, and the worker commits early when its buffers 
 """
 
 from collections.abc import Iterable, Iterator
+from operator import itemgetter
 from typing import Any, Final, NoReturn
 
 from ottla.services.errors import is_retriable
@@ -67,8 +68,8 @@ class Store:
     def write_all(self, changes: Changes) -> None:
         """``write`` each of some changes."""
         buffered = self._buffer.entries
-        for key, (value, _) in changes.items():
-            self.buffered_bytes += _added_bytes(key, value, buffered.get(key))
+        values = map(itemgetter(0), changes.values())
+        self.buffered_bytes += sum(map(_added_bytes, changes, values, map(buffered.get, changes)))
         self._buffer.update(changes)
 
     def delete(self, key: bytes, timestamp: int) -> None:
@@ -145,6 +146,13 @@ class Store:
         """Deserialize a stored value. Raises ``StateError``."""
         try:
             return self.value_serde.deserialize(data)
+        except Exception as error:
+            self.raise_decoding_error(error)
+
+    def decode_all(self, items: list[bytes]) -> list[Any]:
+        """``decode`` each of some values."""
+        try:
+            return list(map(self.value_serde.deserialize, items))
         except Exception as error:
             self.raise_decoding_error(error)
 

@@ -12,7 +12,7 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.streams.batch import Batch
+from ottla.streams.batch import Batch, deserialize_all
 from ottla.streams.durations import TIMESTAMP_MAX
 from ottla.streams.operators.aggregate import Aggregate, Aggregator
 from ottla.streams.operators.context import Context, Forward, Operator
@@ -256,18 +256,13 @@ class WindowAggregate(Operator):
             self._forward_final(self._final_results(rows))
 
     def _final_results(self, rows: list[Row]) -> Batch:
-        read_key = self._entries.inner_key.deserialize
-        decode = self._entries.store.decode
-        windows = []
-        aggregates = []
-        timestamps = []
-        for row in rows:
-            key, _, _, data, _ = row
-            window = self._windower.window_of(row)
-            windows.append(Windowed(read_key(key), window.start, window.end))
-            aggregates.append(decode(data))
-            timestamps.append(window.timestamp)
-        return Batch(windows, aggregates, timestamps)
+        keys = deserialize_all(self._entries.inner_key, [row[0] for row in rows])
+        windows = list(map(self._windower.window_of, rows))
+        return Batch(
+            list(map(Windowed, keys, [window.start for window in windows], [window.end for window in windows])),
+            self._entries.store.decode_all([row[3] for row in rows]),
+            [window.timestamp for window in windows],
+        )
 
     def _expire(self) -> None:
         # Retention alone could drop windows that are still open, or that a new window would copy.

@@ -22,7 +22,8 @@ class FixedWindow(Struct, gc=False):
     """Whether the store knows that this window has an entry, which it needs to be told only once."""
 
     def local_keys(self, keys: list[bytes]) -> list[bytes]:
-        return [self.prefix + escape(key) + self.suffix for key in keys]
+        prefix, suffix = self.prefix, self.suffix
+        return [prefix + (escape(key) if 0 in key else key) + suffix for key in keys]
 
 
 class FixedWindower(Windower):
