@@ -66,6 +66,7 @@ class Engine(OfflineEngine):
         return SimpleNamespace(
             plan=Mock(sources=[]),
             losses=Losses(),
+            source_warnings=(),
             quota=self.quotas.of(None, ()),
             columns=COLUMNS,
             open=AsyncMock(),

@@ -33,6 +33,7 @@ class IdleEngine(OfflineEngine):
         return SimpleNamespace(
             plan=Mock(sources=[]),
             losses=Losses(),
+            source_warnings=(),
             quota=self.quotas.of(None, ()),
             columns=(Column("N", INTEGER),),
             open=AsyncMock(),
