@@ -133,6 +133,13 @@ def test_a_table_with_an_index_refuses_what_it_would_round(db):
     assert db.sql("SELECT max(x) FROM kept").fetchall() == [(1.875,)]
 
 
+def test_a_view_and_a_copy_may_have_casts(db, topics, tmp_path):
+    query = f"SELECT id::INT AS id, x FROM {topics['tenths']} WHERE id = 0"
+    db.sql(f"CREATE VIEW narrow AS {query}; COPY ({query}) TO '{tmp_path}/narrow.csv'")
+    assert db.sql("FROM narrow").fetchall() == [(0, Decimal("4.1"))]
+    assert (tmp_path / "narrow.csv").read_text() == "id,x\n0,4.1\n"
+
+
 def test_a_table_keeps_the_names_of_fields(db, load):
     topic = load([{"id": 1, "ID": 2}])
     db.sql(f"CREATE TABLE kept AS FROM {topic}")

@@ -39,7 +39,8 @@ def decimal_casts(plan: str) -> dict[Cast, bool]:
     casts: dict[Cast, bool] = {}
 
     def visit(node: Node) -> Node:
-        if node.get("type") == "OPERATOR_CAST":
+        # The plan of CREATE VIEW or COPY also has the parsed query, whose casts have no types yet.
+        if node.get("type") == "OPERATOR_CAST" and "return_type" in node:
             operand = node.get("child") or node["children"][0]  # In DuckDB 2, a cast is a function.
             constant = operand.get("value") if operand.get("type") == "VALUE_CONSTANT" else None
             source = constant["type"] if constant else operand.get("return_type", {})
