@@ -140,6 +140,12 @@ def test_a_view_and_a_copy_may_have_casts(db, topics, tmp_path):
     assert (tmp_path / "narrow.csv").read_text() == "id,x\n0,4.1\n"
 
 
+def test_an_insert_from_a_file_leaves_the_columns_that_it_does_not_list(db, tmp_path):
+    (tmp_path / "ids.json").write_text('{"id": 9}')
+    db.sql(f"CREATE TABLE kept AS FROM tenths; INSERT INTO kept (id) FROM read_json('{tmp_path}/ids.json')")
+    assert db.sql("SELECT max(id), min(x) FROM kept").fetchall() == [(9, Decimal("4.1"))]
+
+
 def test_a_table_keeps_the_names_of_fields(db, load):
     topic = load([{"id": 1, "ID": 2}])
     db.sql(f"CREATE TABLE kept AS FROM {topic}")

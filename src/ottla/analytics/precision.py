@@ -12,7 +12,7 @@ from ottla.analytics.database import Column
 from ottla.analytics.engines.interface import Engine, Form, Output, Signature
 from ottla.analytics.rewriting.rounding import Cast, decimal_casts, may_round, with_literals
 from ottla.analytics.statement import Statement
-from ottla.analytics.user_tables import UserTable, UserTables, changed_table, created_query, is_copy_from
+from ottla.analytics.user_tables import UserTable, UserTables, changed_table, created_query, inserted_columns, is_copy_from
 
 
 class Precision:
@@ -90,7 +90,7 @@ class Precision:
         else:
             targets = {cast.target for cast in _rounding(casts)}
         names_columns = statement.words.isdisjoint(("insert", "copy"))
-        self._tables.convert(table, targets, statement.words if names_columns else None)
+        self._tables.convert(table, targets, statement.words if names_columns else inserted_columns(statement.text))
         statement.use(self._tables.named([table.name.lower() for table in statement.user_tables]))
         return bool(targets)
 

@@ -182,6 +182,17 @@ def is_copy_from(text: str) -> bool:
     return words[:1] == ["copy"] and words[1:2] not in (["("], ["from"]) and directions[:1] == ["from"]
 
 
+def inserted_columns(text: str) -> frozenset[str] | None:
+    """Return the list of columns in ``INSERT INTO table (a, b)``, in lower case, if it writes no others."""
+    tokens = tokens_of(text)
+    words = [token.word for token in tokens]
+    if words[:2] != ["insert", "into"] or words[3:4] != ["("] or ")" not in words or "conflict" in words:
+        return None
+    listed = tokens[4 : words.index(")")]
+    is_list = len(listed) % 2 == 1 and all(token.word == "," for token in listed[1::2])
+    return frozenset(token.name.lower() for token in listed[::2]) if is_list else None
+
+
 def changed_table(text: str) -> str | None:
     """Return the name of the table that a statement writes to or replaces, in lower case."""
     tokens = tokens_of(text)
