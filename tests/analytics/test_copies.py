@@ -3,12 +3,10 @@
 Covers: analytics/result, analytics/files, cli/query.
 """
 
-import gzip
 import json
 from pathlib import Path
 
 import duckdb
-import pyarrow as pa
 import pytest
 from pyarrow import parquet
 
@@ -72,22 +70,6 @@ def test_only_an_empty_topic_takes_nan_and_only_from_a_topic_that_has_it(
     db.sql(f"SELECT mass FROM {late} WHERE n = 35000").to_topic(copy)
     assert values_of(ottla_bootstrap, copy) == [b'{"mass":NaN}']
     assert ["strict parsers" in warning for warning in warnings] == [True]
-
-
-@pytest.mark.parametrize("compression", ["gz", "zst"])
-def test_a_compressed_csv_file_is_read_like_any_other(db, tmp_path: Path, compression: str) -> None:
-    def packed(data: bytes) -> bytes:
-        return gzip.compress(data) if compression == "gz" else pa.compress(data, "zstd", asbytes=True)
-
-    path = tmp_path / f"a.csv.{compression}"
-    path.write_bytes(packed(b"mass\n0.1\nNA\n") + packed(b"0.2\n"))
-    assert db.sql(f"SELECT sum(mass)::VARCHAR FROM '{path}'").fetchall() == [("0.3",)]
-    path.write_bytes(packed(b"day\n01/02/2026\n"))
-    with pytest.raises(AnalyticsError, match="ambiguous"):
-        db.sql(f"FROM '{path}'")
-    path.write_bytes(packed(b"n\n" + b"12345\n" * 1000)[:-4])
-    with pytest.raises(AnalyticsError, match="truncated or damaged"):
-        db.sql(f"FROM '{path}'")
 
 
 def test_iteration_computes_only_the_rows_that_it_needs(db) -> None:

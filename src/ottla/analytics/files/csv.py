@@ -9,8 +9,6 @@ from array import array
 from collections.abc import Callable, Iterator, Sequence
 from datetime import datetime
 from decimal import Decimal
-from functools import partial
-from itertools import chain
 from pathlib import Path
 from typing import Final
 
@@ -28,7 +26,6 @@ from ottla.formats.types.arrow import DECIMAL128_DIGITS
 from ottla.formats.values.json_numbers import is_rounded_as_double
 
 BLOCK_BYTES: Final = 1024 * 1024
-_COMPRESSIONS: Final = {".gz": "gzip", ".zst": "zstd"}
 PROGRAM: Final = Caller(
     error=lambda message, fix: AnalyticsError(f"{message}; {fix}"),
     note=warnings.warn,
@@ -80,23 +77,13 @@ class _CsvFile:
 
     def _row_blocks(self) -> Iterator[list[list[str | None]]]:
         decoder = TextDecoder(self._path, self._options.encoding, self._caller)
-        for block in chain(self._blocks(), [b""]):
-            self._check_cancelled()
-            final = not block
-            yield list(self._data(self._reader.feed(decoder.decode(block, final=final), final=final)))
-
-    def _blocks(self) -> Iterator[bytes]:
-        path = Path(self._path).expanduser()
-        compression = _COMPRESSIONS.get(path.suffix.lower())
-        with path.open("rb") as file:
-            if compression is None:
-                yield from iter(partial(file.read, BLOCK_BYTES), b"")
-                return
-            try:
-                with pa.CompressedInputStream(file, compression) as unpacked:
-                    yield from iter(partial(unpacked.read, BLOCK_BYTES), b"")
-            except OSError as error:
-                raise self._caller.error(f"{self._path} is truncated or damaged: {error}", "copy it again.") from None
+        with Path(self._path).expanduser().open("rb") as file:
+            final = False
+            while not final:
+                self._check_cancelled()
+                block = file.read(BLOCK_BYTES)
+                final = not block
+                yield list(self._data(self._reader.feed(decoder.decode(block, final=final), final=final)))
 
     def _data(self, rows: Sequence[Row]) -> Iterator[list[str | None]]:
         """Yield the cells of all rows but the header, which concatenated files repeat."""

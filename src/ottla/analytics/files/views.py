@@ -21,7 +21,7 @@ from ottla.analytics.rewriting.fractions import batch_as, with_doubles_for
 from ottla.analytics.scans.execution import Execution
 from ottla.analytics.scans.predicates import Condition
 
-_QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv(?:\.gz|\.zst)?)\1""", re.IGNORECASE)
+_QUOTED_FILE: Final = re.compile(r"""(['"])((?:(?!\1).|\1\1)*\.[ct]sv)\1""", re.IGNORECASE)
 
 Reading = Callable[[], AbstractContextManager[None]]
 """Surrounds the reading of a file. A file is held in memory, beside the memory limit."""
