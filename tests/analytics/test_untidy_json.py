@@ -114,6 +114,15 @@ def test_integers_that_overflow_have_128_bits_for_one_statement(db, load, schema
     assert db.sql("SELECT column_type FROM (DESCRIBE SELECT n FROM numbers)").fetchall() == [("BIGINT",)]
 
 
+def test_an_overflow_stays_an_error_where_wider_integers_would_not_do(db, load, tmp_path):
+    topic = load([{"n": 2**62, "size": 1}])
+    with pytest.raises(duckdb.OutOfRangeException):
+        db.sql(f"COPY (SELECT n, n * 4 FROM {topic}) TO '{tmp_path}/products.parquet'")
+    with pytest.raises(duckdb.OutOfRangeException, match="Cast an operand to HUGEINT"):
+        db.sql(f"SELECT n * 4, left('ab', size) FROM {topic}").fetchall()
+    assert db.sql(f"SELECT n::HUGEINT * 4, left('ab', size) FROM {topic}").fetchall() == [(2**64, "a")]
+
+
 def test_a_late_whole_fraction_makes_a_field_one_of_fractions(db, load):
     topic = load([{"n": 86.0 if number == 2500 else number} for number in range(5000)])
     assert db.sql(f"SELECT n // 2 FROM {topic} WHERE n = 7").fetchall() == [(3.5,)]

@@ -31,6 +31,7 @@ from ottla.analytics.statement import Statement
 
 _LISTS_TABLES: Final = re.compile(r"\b(show|tables|information_schema|duckdb_|pg_|sqlite_)|^\W*desc\w*\W*$")
 _INTEGER_OVERFLOW: Final = re.compile(r"Overflow in \w+ of INT(64|128)")
+_WRITES: Final = ("copy", "create", "insert", "update", "merge")
 _MISSING_TABLE: Final = re.compile(r'Table with name "?(.+?)"? does not exist')
 _MISSING_COLUMN: Final = re.compile(
     "Referenced (column|table) .* not found|does not have a column named|Could not find key|No matching columns"
@@ -134,8 +135,9 @@ class Catalog:
         statement = self.statement
         inferred = [table for table in statement.tables.values() if table.decoder.is_schemaless]
         is_of_integers = _INTEGER_OVERFLOW.search(str(error)) is not None and statement.may_read_hugeints
-        if is_of_integers and inferred and not statement.reads_hugeints:
-            statement.reads_hugeints = True
+        is_query = statement.words.isdisjoint(_WRITES)  # DuckDB writes a HUGEINT to Parquet as a double.
+        if is_of_integers and is_query and inferred and not statement.reads_hugeints:
+            statement.integer_overflow = error
             return True
         if statement.fall_back_to_doubles(error):
             return True
@@ -145,6 +147,9 @@ class Catalog:
 
     def explain(self, error: duckdb.Error) -> duckdb.Error:
         """Return a more helpful error for a table or column that does not fit, and other errors as they are."""
+        overflow = self.statement.integer_overflow
+        if overflow is not None and isinstance(error, duckdb.BinderException):  # A function takes no HUGEINT.
+            return type(overflow)(f"{overflow}\nCast an operand to HUGEINT or DOUBLE.")
         if advice := self._type_advice(error):
             return type(error)(f"{error}\n{advice}")
         missing = _MISSING_TABLE.search(str(error))
@@ -311,15 +316,20 @@ class TopicView:
         if not (statement.reads_hugeints and decoder is not None and decoder.is_schemaless):
             return query
         columns = decoder.latest_schema if self._latest else decoder.schema
-        words = self._catalog.words()
+        words = self._catalog.words() - {name.lower() for name in self._catalog.settings.types.get(self._topic, ())}
         return with_hugeints(query, (column for column in columns if column.name.lower() in words))
 
 
 def _is_misspelled(summary: str, table: Table) -> bool:
     """Return True if an error is about a column whose name is close to one of the table."""
     missing = _MISSING_NAME.search(summary)
+    if missing is None:
+        return False
+    wanted = missing[1].lower()
+    # A late field may well be called offset or timestamp.
     names = [name.lower() for name in (*table.decoder.schema.names, *METADATA.names)]
-    return missing is not None and bool(get_close_matches(missing[1].lower(), names, n=1, cutoff=_SIMILARITY_MIN))
+    similar = [name for name in names if wanted.startswith("_") or not name.startswith("_")]
+    return bool(get_close_matches(wanted, similar, n=1, cutoff=_SIMILARITY_MIN))
 
 
 def table_names(topics: Sequence[str]) -> dict[str, str]:

@@ -12,7 +12,14 @@ from ottla.analytics.database import Column
 from ottla.analytics.engines.interface import Engine, Form, Output, Signature
 from ottla.analytics.rewriting.rounding import Cast, decimal_casts, may_round, with_literals
 from ottla.analytics.statement import Statement
-from ottla.analytics.user_tables import UserTable, UserTables, changed_table, created_query, inserted_columns, is_copy_from
+from ottla.analytics.user_tables import (
+    UserTable,
+    UserTables,
+    changed_table,
+    created_query,
+    inserted_columns,
+    is_copy_from,
+)
 
 
 class Precision:

@@ -44,8 +44,7 @@ class Statement:
         self.reads_doubles = "summarize" in text.lower() and "summarize" in self.words
         """Whether its tables have doubles for the fractions without a schema. SUMMARIZE has no place for a cast."""
         self.may_read_hugeints = True
-        self.reads_hugeints = False
-        """Whether the integers of the JSON fields that it names have 128 bits, because 64 have overflowed."""
+        self.integer_overflow: duckdb.Error | None = None
         self.has_fractions = False
         """Whether any of its tables has such fractions."""
         self.may_have_fractions = False
@@ -66,6 +65,11 @@ class Statement:
     def sql(self) -> str:
         """The text for DuckDB."""
         return self._spelling.text if self.outlives_session else with_conversions(self._spelling.text)
+
+    @property
+    def reads_hugeints(self) -> bool:
+        """Whether the integers of the JSON fields that it names have 128 bits, because 64 have overflowed."""
+        return self.integer_overflow is not None
 
     @cached_property
     def words(self) -> frozenset[str]:
