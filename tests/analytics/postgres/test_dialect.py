@@ -226,6 +226,10 @@ def test_parameters_mean_what_literals_mean(both):
             """SELECT d ->> '$.a[*]', d ->> ['$.a[0]'], d -> 'a' = '[1,2]' FROM (SELECT '{"a": [1, 2]}'::JSON d)""",
             (["1", "2"], ["1"], True),
         ),
+        (
+            "SELECT item, '1'::jsonb ->> 'a' FROM (VALUES (1, 'b'), (2, 'a')) t(n, item) ORDER BY ALL LIMIT 1",
+            ("a", None),
+        ),
         ("SELECT col1, #1 FROM (VALUES (1, 2))", (2, 1)),
         ("SELECT TRY(s::int + 1), TRY(s::date), TRY(7 / 2) FROM (SELECT 'x' AS s)", (None, None, 3)),
         (

@@ -163,6 +163,8 @@ def _with_sortable_column(query: Node, key: Node, builder: Builder) -> Node | No
     items = list(query.get("select_list", ()))
     names = [(item["alias"] or item.get("column_names", [""])[-1]).lower() for item in items]
     match key:
+        case {"class": "STAR", "columns": True, "expr": None}:  # ORDER BY ALL
+            return query | {"select_list": [_sortable_item(item, builder) for item in items]}
         case {"column_names": [name]} if name.lower() in names:
             index = names.index(name.lower())
         case {"literal": {"kind": "INTEGER", "text": position}} if items and items[0]["class"] == "STAR":
@@ -174,6 +176,9 @@ def _with_sortable_column(query: Node, key: Node, builder: Builder) -> Node | No
             index = int(position) - 1
         case _:
             return None
-    item = items[index]
-    items[index] = _sortable(item | {"alias": item["alias"] or item.get("column_names", [""])[-1]}, builder)
+    items[index] = _sortable_item(items[index], builder)
     return query | {"select_list": items}
+
+
+def _sortable_item(item: Node, builder: Builder) -> Node:
+    return _sortable(item | {"alias": item["alias"] or item.get("column_names", [""])[-1]}, builder)
