@@ -91,6 +91,11 @@ SELECT date_part(f, DATE '2024-01-02'), date_part(lower('EPOCH'), TIME '01:00:00
 SELECT zone, TIMESTAMPTZ '2024-07-01 10:00Z' AT TIME ZONE zone, date_trunc('day', TIMESTAMPTZ '2024-07-01 22:30Z', zone) FROM unnest('{HST,PST,PDT,MST,MDT,CST,CDT,EST,EDT,utc,GMT,UCT,WET,Z,BST,CET,MET,CEST,EET,EEST,JST,Japan,Zulu,GB,EST5EDT}'::text[]) zone ORDER BY 1
 SELECT '2024-07-01 10:00 EST'::timestamptz, '2024-07-01 10:00:00.5 cet'::timestamptz, '2024-07-01 10:00 utc'::timestamptz, '2024-07-01 10:00 PST'::timestamp, 'abcd'::char(3), CAST(12 AS character(2))
 -- JSON as it is written, the text of jsonb, and containment
+SELECT item ->> 'a', item, item.value, count(*) FROM jsonb_array_elements('[{"a": 1}, {"a": 1}]') item WHERE item ? 'a' GROUP BY 1, 2, 3
+SELECT item, count(*), string_agg(DISTINCT item, ',' ORDER BY item) FROM (VALUES ('["b", null, "a", "b"]')) t(d), json_array_elements_text(d::json) item GROUP BY item ORDER BY item NULLS FIRST
+SELECT DISTINCT -item::int AS item FROM json_array_elements_text('[1, 2]') item WHERE item <> '3' ORDER BY item
+SELECT item, * FROM (VALUES ('[1]'::json)) t(item), json_array_elements(item) item
+SELECT item, generate_series FROM generate_series(1, 1) item, (SELECT * FROM generate_series(2, 2)) t
 SELECT d ->> 'a', d -> 'b' ->> 'c', (d -> 'l')::text, d -> 'l' ->> -1, d #>> '{b}', d ->> 'n', d #>> '{l,1,x}', d ->> '$.a' FROM (VALUES ('{"a": 1, "b": {"c": "x" , "c" : [ 1.10 ]}, "$.a": 0, "\u0061": "[2,", "l": [1e2, {"x": {}}, [ ]], "n": 12345678901234567890.120}'::json)) t(d)
 SELECT '{"bb":1.5,"a":[null,true,"s,:",{"é":1,"zz":{},"z":[]}],"c":1e2,"a ":"n","bb":-0.25,"":12345678901234567890.12}'::jsonb::text, 'null'::jsonb::text, '"x"'::jsonb::text, NULL::jsonb::text, '[1.0, 10]'::jsonb = '[1, 1e1]', '{"a":1}'::jsonb -> 'a' = '1.0', '{"a":{"b":1,"c":2}}'::jsonb ->> 'a'
 SELECT jsonb_object_keys('{"bb":1,"c":2,"c":3}'::jsonb), json_array_elements_text('[{"a": 1}, 1.50]')

@@ -50,6 +50,7 @@ _KINDS: Final = {
     "bytea": "BLOB",
     "json": "JSON",
     "nested": r"(STRUCT|MAP)\(.*\)",
+    "element_row": r'STRUCT\("value" (JSON|VARCHAR)\)',
     "tuple": r"TUPLE\(.*\)",
     "with_times": r"(STRUCT|TUPLE)\(.*(TIMESTAMP|INTERVAL|BLOB).*\)",
     "arrays": r".*\[\d*\]\[\d*\]",

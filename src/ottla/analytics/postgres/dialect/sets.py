@@ -1,12 +1,21 @@
 """Functions that return sets of rows, in a select list and in FROM. Their definitions return lists."""
 
+from collections.abc import Iterator
 from collections.abc import Set as AbstractSet
 from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder
 from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX
 from ottla.analytics.postgres.errors import unsupported
-from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
+from ottla.analytics.postgres.statements.trees import (
+    Node,
+    arguments_of,
+    find,
+    nodes,
+    renamed,
+    transform,
+    with_arguments,
+)
 
 # The function that returns the rows as a list.
 _LISTS: Final = {
@@ -39,6 +48,46 @@ def with_sets(node: Node, builder: Builder, *, names: AbstractSet[str]) -> Node:
         case {"type": "TABLE_FUNCTION"}:
             return _table(node, builder, names)
     return node
+
+
+def with_element_references(tree: Node, builder: Builder) -> Node:
+    """Make ``item`` the element in a query of ``json_array_elements(...) item``. To DuckDB it is a struct.
+
+    In both, a column of that name comes first. So the type decides.
+    """
+    functions = ((table["alias"], table["function"]["function_name"]) for table in find(tree, "TABLE_FUNCTION"))
+    aliases = {(alias or name).lower() for alias, name in functions if name.lower() in _LISTS and "elements" in name}
+    if not aliases:
+        return tree
+    kept = {name["query_location"] for node in nodes(tree) for name in _other_names(node)}
+
+    def replaced(node: Node) -> Node:
+        match node:
+            case {"column_names": [name]} if name.lower() in aliases and node["query_location"] not in kept:
+                element = builder.parser.expression("element_of_row($row)", row=node | {"alias": ""})
+                return element | {"alias": node["alias"]}
+            case {"select_list": items}:
+                return node | {"select_list": [item | {"alias": item["alias"] or _row_name(item)} for item in items]}
+        return node
+
+    return transform(tree, replaced)
+
+
+def _row_name(item: Node) -> str:
+    return str(arguments_of(item)[0]["column_names"][0]) if item.get("function_name") == "element_of_row" else ""
+
+
+def _other_names(node: Node) -> Iterator[Node]:
+    """Yield the parameters of a lambda, and the keys of a query that name a column of its result."""
+    if node.get("class") == "LAMBDA":
+        yield from find(node["lhs"], "COLUMN_REF")
+    keys = list(node.get("group_expressions", ()))
+    for modifier in node.get("modifiers", ()):
+        keys += [order["expression"] for order in modifier.get("orders", ())] + modifier.get("distinct_on_targets", [])
+    results = {(item["alias"] or item.get("column_names", [""])[-1]).lower() for item in node.get("select_list", ())}
+    for key in keys:
+        if key["class"] == "COLUMN_REF" and (not results or key["column_names"][-1].lower() in results):
+            yield key
 
 
 def _rows(node: Node, builder: Builder, depth: int = 0) -> Node:
@@ -85,7 +134,7 @@ def _table(table: Node, builder: Builder, names: AbstractSet[str]) -> Node:
     table = table | {
         "function": call,
         "alias": alias,
-        "column_name_alias": columns or [name if name in names else alias],
+        "column_name_alias": columns or [name if name in names and alias.lower() not in names else alias],
     }
     return _series(table, builder) if name == "generate_series" else table
 

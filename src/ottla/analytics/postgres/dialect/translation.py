@@ -24,7 +24,7 @@ from ottla.analytics.postgres.dialect.casts import (
 from ottla.analytics.postgres.dialect.jsonb import is_jsonb, with_jsonb_argument, with_jsonb_operands
 from ottla.analytics.postgres.dialect.names import has_star, refuse_names_that_differ_in_case
 from ottla.analytics.postgres.dialect.rows import joined, with_compared_fields
-from ottla.analytics.postgres.dialect.sets import with_sets
+from ottla.analytics.postgres.dialect.sets import with_element_references, with_sets
 from ottla.analytics.postgres.dialect.stars import with_star_columns
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.trees import (
@@ -63,7 +63,7 @@ def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
         node = with_sets(node, builder, names=columns)
         return with_jsonb_operands(node, builder) if has_jsonb else node
 
-    tree = transform(tree, restructured)
+    tree = transform(with_element_references(tree, builder), restructured)
     return transform(tree, _Translation(builder, has_wide_decimals=not names.isdisjoint(_WIDE_DECIMALS)).node)
 
 

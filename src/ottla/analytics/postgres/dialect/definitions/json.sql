@@ -148,6 +148,8 @@ FUNCTION json_strip_nulls(document) AS json_strip_nulls(pg._document(document));
 FUNCTION json_elements_to_array(document) AS
     if(json_type(pg._document(document)) = 'ARRAY', pg._json_values(pg._document(document)), []);
 FUNCTION json_texts_to_array(document) AS [pg._json_text(_element) FOR _element IN pg.json_elements_to_array(document)];
+FUNCTION element_of_row(x element_row) AS struct_extract(x, 'value');
+FUNCTION element_of_row(x) AS x;
 FUNCTION json_values_to_array(document) AS pg._json_values(pg._document(document));
 FUNCTION json_keys_to_array(document) AS if(
     json_type(pg._document(document)) = 'ARRAY',
