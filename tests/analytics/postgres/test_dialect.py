@@ -230,6 +230,8 @@ def test_parameters_mean_what_literals_mean(both):
             "SELECT item, '1'::jsonb ->> 'a' FROM (VALUES (1, 'b'), (2, 'a')) t(n, item) ORDER BY ALL LIMIT 1",
             ("a", None),
         ),
+        ("SELECT count(*) AS item, item / sum(item) OVER (), avg(item) OVER () FROM range(2)", (2, 1, 2)),
+        ("SELECT lower('[A]') AS item WHERE item = '[a]'", ("[a]",)),
         ("SELECT col1, #1 FROM (VALUES (1, 2))", (2, 1)),
         ("SELECT TRY(s::int + 1), TRY(s::date), TRY(7 / 2) FROM (SELECT 'x' AS s)", (None, None, 3)),
         (

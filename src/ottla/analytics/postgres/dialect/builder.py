@@ -1,6 +1,6 @@
 """Builds the expressions of a translation."""
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from ottla.analytics.postgres.dialect.functions import with_macro_names
 from ottla.analytics.postgres.errors import unsupported
@@ -21,9 +21,10 @@ class Values:
 
 
 class Builder:
-    """Has the parser, and the values of the query's parameters."""
+    """Has the parser, the values of the query's parameters, and the aliases that it may use like columns."""
 
-    def __init__(self, parser: Parser, values: Values) -> None:
+    def __init__(self, parser: Parser, values: Values, aliases: Container[str] = ()) -> None:
+        self._aliases = aliases
         self.parser = parser
         self._values = values
 
@@ -52,7 +53,9 @@ class Builder:
 
     def convert(self, name: str, operand: Node) -> Node:
         """Call a definition that leaves most types as they are. A column then stays one, for scans and aggregates."""
-        return self.call(name, operand, in_place_from=0 if operand["class"] == "COLUMN_REF" else None)
+        # DuckDB does not know the type of an alias while it chooses the overload of a macro.
+        is_column = operand["class"] == "COLUMN_REF" and ".".join(operand["column_names"]).lower() not in self._aliases
+        return self.call(name, operand, in_place_from=0 if is_column else None)
 
     def call_like(self, name: str, typed: Node, *constants: Node) -> Node:
         """Return a call of a definition that uses only the type of its first argument.

@@ -61,6 +61,19 @@ def _reference_count(tree: Node, name: str) -> int:
     return sum(column["column_names"][-1].lower() == name for column in find(tree, "COLUMN_REF"))
 
 
+def reused_aliases(tree: Node) -> set[str]:
+    """Return the aliases that their own SELECT refers to. That of ``sum(price) AS price`` is also a column."""
+    aliases = set()
+    for select in find(tree, "SELECT_NODE"):
+        defined = {item["alias"].lower() for item in select["select_list"] if item["alias"].lower() not in _names(item)}
+        aliases |= defined & _names(select)
+    return aliases
+
+
+def _names(tree: Node) -> set[str]:
+    return {node["column_names"][-1].lower() for node in nodes(tree, skip="from_table") if "column_names" in node}
+
+
 def has_star(expression: Node) -> bool:
     """Return True if the expression stands for several columns, as ``max(COLUMNS(*))`` does."""
     return any(node.get("class") == "STAR" for node in nodes(expression, skip="subquery"))

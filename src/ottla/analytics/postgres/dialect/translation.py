@@ -22,7 +22,7 @@ from ottla.analytics.postgres.dialect.casts import (
     with_typed_literals,
 )
 from ottla.analytics.postgres.dialect.jsonb import is_jsonb, with_jsonb_argument, with_jsonb_operands
-from ottla.analytics.postgres.dialect.names import has_star, refuse_names_that_differ_in_case
+from ottla.analytics.postgres.dialect.names import has_star, refuse_names_that_differ_in_case, reused_aliases
 from ottla.analytics.postgres.dialect.rows import joined, with_compared_fields
 from ottla.analytics.postgres.dialect.sets import with_element_references, with_sets
 from ottla.analytics.postgres.dialect.stars import with_star_columns
@@ -47,7 +47,7 @@ def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
 
     ``values`` are those of the parameters, by number. Name the columns first, with ``with_column_names``.
     """
-    builder = Builder(parser, values or Values({}))
+    builder = Builder(parser, values or Values({}), reused_aliases(tree))
     names = set(map(_name, nodes(tree)))
     columns = {_name(node) for node in find(tree, "COLUMN_REF")} | ({"*"} if "star" in names else set())
     refuse_names_that_differ_in_case(tree)
