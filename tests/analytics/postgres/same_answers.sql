@@ -108,6 +108,7 @@ SELECT k, d FROM (VALUES (2, '1'::jsonb), (1, '2')) t(k, d) ORDER BY k
 SELECT json_agg(t)::text FROM (VALUES (1, TIMESTAMP '2024-01-01'), (2, NULL)) t(a, b)
 SELECT d::jsonb @> '{"a": 1.0, "s": "é"}', d::jsonb @> '{"0": null}', d::jsonb -> 'o' ->> 'k', d::jsonb #>> '{o}', d::jsonb ? 's' FROM unnest(ARRAY['{"a": 2, "a": 1, "s": "\u00e9", "o": {"k":[1,2], "": 0}}', '[null]', '{"0": null}', '1', NULL]) WITH ORDINALITY t(d, n) ORDER BY n
 -- Intervals, LIKE ANY, subscripts and the clock
+SELECT (array_agg(item ORDER BY item))[count(*) / 2], (array_agg(item ORDER BY item))[count(1)], round(1.23456, count(*)::int) FROM generate_series(5, 8) item
 SELECT sum(x), avg(x), sum(x) FILTER (WHERE false), sum(-x), sum(x) FILTER (WHERE x < INTERVAL '0 days') FROM (VALUES (INTERVAL '1 year -3 days 04:05:06.5'), (INTERVAL '-1 month 40 days -25 hours'), (INTERVAL '-1 microsecond'), (NULL)) t(x)
 SELECT sum(x) OVER (ORDER BY x), avg(x) OVER (ORDER BY x) FROM (VALUES (INTERVAL '1 day'), (INTERVAL '1 month')) t(x)
 SELECT make_interval(), make_interval(1, 2, 3, 4, 5, 6, 7.5), make_interval(days => n), make_interval(1, secs => -0.25, mins := n) FROM (VALUES (1), (NULL)) t(n)

@@ -1,11 +1,15 @@
 """Builds the expressions of a translation."""
 
 from collections.abc import Container, Mapping
+from typing import Final
 
 from ottla.analytics.postgres.dialect.functions import with_macro_names
 from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, is_parameter, nodes, with_arguments
 from ottla.analytics.postgres.values.arrays import parse_array
+
+# These are not constant, although their arguments can be.
+_VARYING: Final = ("count_star", "count", "sum", "avg", "min", "max", "random")
 
 
 class Values:
@@ -97,6 +101,7 @@ def is_foldable(node: Node) -> bool:
     """Return True for an expression such as ``1 + 1``, which DuckDB accepts where it requires a constant."""
     return not any(
         part.get("class") in ("STAR", "SUBQUERY", "WINDOW", "POSITIONAL_REFERENCE")
+        or part.get("function_name") in _VARYING
         or not part.get("column_names", ["_operand_"])[0].startswith("_operand_")
         for part in nodes(node)
     )
