@@ -120,6 +120,8 @@ SELECT * FROM (SELECT 2 z, 1 a, 7 c) x NATURAL FULL JOIN (VALUES (7, 3, 1), (8, 
 WITH x AS (SELECT 2 z, 1 a), y AS (SELECT * FROM x NATURAL JOIN (SELECT 1 a, 3 b) w) SELECT *, 0 FROM y JOIN x USING (z) JOIN (SELECT 1 a) v ON true, unnest(ARRAY[y.a]) u
 WITH s AS (SELECT 2 z, 1 a), r AS (SELECT 3 b, 1 a) SELECT * FROM (SELECT 9 n) m, s RIGHT JOIN r USING (a) WHERE EXISTS (SELECT * FROM s q JOIN (SELECT m.n, 1 a) p USING (a), r)
 -- Other operands of a query that has jsonb
+SELECT item::jsonb ->> 'a', item::jsonb ? 'a', count(*) FROM (VALUES ('{"a":1}'), ('{"a": 1}')) t(item) GROUP BY item::jsonb
+SELECT item::jsonb -> 'o', item::jsonb -> 'o' ->> 'k', count(*) FROM (VALUES ('{"o":{"k":1}}'), ('{"o": {"k": 1}, "b": 2}')) t(item) GROUP BY 1
 SELECT jsonb_object_keys(x::jsonb) k FROM (VALUES ('{"b":1,"a":2}')) t(x) ORDER BY k
 SELECT generate_series(1,2) g, '1'::jsonb ORDER BY 1 DESC
 SELECT n > '1.5', d BETWEEN '2024-01-01' AND '2025-01-01', r > 0.1, '1'::jsonb FROM (VALUES (1.51, date '2024-02-01', 0.1::real)) t(n, d, r)

@@ -34,9 +34,18 @@ def with_jsonb_argument(node: Node, builder: Builder) -> Node:
     return with_arguments(node, [_as_jsonb(document, builder), *others])
 
 
-def with_jsonb_operands(node: Node, builder: Builder) -> Node:
-    """Return a node of a query that has ``jsonb``, before its expressions are translated."""
-    if cheaper := _without_normalizing(node, builder):
+def may_group_by_jsonb(node: Node) -> bool:
+    """Return True for a SELECT with ``jsonb`` as a key, or as a column that a key could name."""
+    keys = node.get("group_expressions")
+    return bool(keys and any(map(is_jsonb, [*keys, *node["select_list"]])))
+
+
+def with_jsonb_operands(node: Node, builder: Builder, *, keeps_casts: bool) -> Node:
+    """Return a node of a query that has ``jsonb``, before its expressions are translated.
+
+    A cast that is a key of GROUP BY must stay the same wherever it occurs.
+    """
+    if not keeps_casts and (cheaper := _without_normalizing(node, builder)):
         return cheaper | {"alias": node["alias"]}
     match node:
         case {"function_name": name, "arguments": [_, _]} if name in (SPELLINGS["->"], "->>"):

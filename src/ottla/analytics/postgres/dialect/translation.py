@@ -21,7 +21,12 @@ from ottla.analytics.postgres.dialect.casts import (
     with_compared_literals,
     with_typed_literals,
 )
-from ottla.analytics.postgres.dialect.jsonb import is_jsonb, with_jsonb_argument, with_jsonb_operands
+from ottla.analytics.postgres.dialect.jsonb import (
+    is_jsonb,
+    may_group_by_jsonb,
+    with_jsonb_argument,
+    with_jsonb_operands,
+)
 from ottla.analytics.postgres.dialect.names import has_star, refuse_names_that_differ_in_case, reused_aliases
 from ottla.analytics.postgres.dialect.rows import joined, with_compared_fields
 from ottla.analytics.postgres.dialect.sets import with_element_references, with_sets
@@ -52,6 +57,7 @@ def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
     columns = {_name(node) for node in find(tree, "COLUMN_REF")} | ({"*"} if "star" in names else set())
     refuse_names_that_differ_in_case(tree)
     has_jsonb = any(map(is_jsonb, nodes(tree)))
+    groups_jsonb = has_jsonb and any(map(may_group_by_jsonb, nodes(tree)))
     builds_arrays = any(map(_builds_array, nodes(tree)))
     renames_values = not any(map(_VALUES_COLUMN.fullmatch, names))
 
@@ -61,7 +67,7 @@ def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
             node = _with_one_dimension(node, builder)
         node = with_star_columns(node, parser, renames_values=renames_values)
         node = with_sets(node, builder, names=columns)
-        return with_jsonb_operands(node, builder) if has_jsonb else node
+        return with_jsonb_operands(node, builder, keeps_casts=groups_jsonb) if has_jsonb else node
 
     tree = transform(with_element_references(tree, builder), restructured)
     return transform(tree, _Translation(builder, has_wide_decimals=not names.isdisjoint(_WIDE_DECIMALS)).node)
