@@ -116,6 +116,8 @@ SELECT w LIKE ANY (ARRAY['a%', '%\_']), w NOT LIKE ALL ('{a%,NULL}'), w ILIKE SO
 SELECT (ARRAY[ARRAY[1, 2], ARRAY[3, 4]])[2][1], (ARRAY[n, 2])[1 + 1], ARRAY[n]::text FROM (VALUES (1)) t(n)
 SELECT now() = current_timestamp, now()::date = current_date, now()::timestamp = localtimestamp, now()::time = localtime
 -- The columns of joins
+WITH t AS (SELECT 1 a, 2 b) SELECT * FROM t NATURAL JOIN (WITH t AS (SELECT 3 c, 1 a) SELECT * FROM t) i
+WITH t AS (SELECT 1 a, 2 b), u AS (WITH t AS (SELECT 3 c, 4 d, 1 a) SELECT * FROM t NATURAL JOIN (SELECT 1 a) i) SELECT * FROM t NATURAL JOIN u
 SELECT * FROM (SELECT 2 z, 1 a, 7 c) x NATURAL FULL JOIN (VALUES (7, 3, 1), (8, 4, 5)) y(c, b, a) ORDER BY a
 WITH x AS (SELECT 2 z, 1 a), y AS (SELECT * FROM x NATURAL JOIN (SELECT 1 a, 3 b) w) SELECT *, 0 FROM y JOIN x USING (z) JOIN (SELECT 1 a) v ON true, unnest(ARRAY[y.a]) u
 WITH s AS (SELECT 2 z, 1 a), r AS (SELECT 3 b, 1 a) SELECT * FROM (SELECT 9 n) m, s RIGHT JOIN r USING (a) WHERE EXISTS (SELECT * FROM s q JOIN (SELECT m.n, 1 a) p USING (a), r)

@@ -85,14 +85,12 @@ class Translator:
 
     def _with_join_columns(self, tree: Node, arguments: Sequence[Argument]) -> Node:
         """List the columns of the stars that need it. Return the same tree if there is none."""
-        ctes = {cte["key"]: cte for node in nodes(tree) if "cte_map" in node for cte in node["cte_map"]["map"]}
 
         def names_of(select: Node, table: Node) -> list[str]:
             name = table["alias"] or table.get("table_name")
             probe = self._parser.query(f"SELECT {identifier(name)}.*" if name else "SELECT *")
-            # Without the CTE that it is a part of, and those after it.
-            visible = takewhile(lambda cte: _locations(select["from_table"]).isdisjoint(_locations(cte)), ctes.values())
-            scope = {"from_table": select["from_table"] if name else table, "cte_map": {"map": list(visible)}}
+            visible = _visible_ctes(tree, _locations(select["from_table"]))
+            scope = {"from_table": select["from_table"] if name else table, "cte_map": {"map": visible}}
             return [field.name for field in self._describe(self._parser.text(probe | scope), arguments)]
 
         def listed(node: Node) -> Node:
@@ -144,6 +142,15 @@ class Translator:
         if translation is not None:
             self._recent_size -= len(text) + translation.size
         return translation
+
+
+def _visible_ctes(tree: Node, tables: set[int]) -> list[Node]:
+    """Return the CTEs of the queries around some tables, without those that contain them and the later ones."""
+    visible: dict[str, Node] = {}
+    for query in nodes(tree):
+        if (ctes := query.get("cte_map", {}).get("map")) and tables <= _locations(query):
+            visible |= {cte["key"]: cte for cte in takewhile(lambda cte: tables.isdisjoint(_locations(cte)), ctes)}
+    return list(visible.values())
 
 
 def _locations(tree: Node) -> set[int]:
