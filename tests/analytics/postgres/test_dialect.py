@@ -181,6 +181,7 @@ def compared(call, rows, client, real):
         ("make_interval(1, years => 1)", "42883", "mins"),
         ("format_type(x, NULL) FROM range(1) t(x), ORDERS", "0A000", "of a column"),
         ("'{}'::jsonb || '{}'::jsonb", "22000", "json_merge_patch"),
+        ("'[1]'::jsonb || '2'", "22000", "json_merge_patch"),
     ],
 )
 def test_refusals_say_why(client, orders, expression, state, words):

@@ -27,7 +27,9 @@ def is_jsonb(node: Node) -> bool:
 
 
 def with_jsonb_argument(node: Node, builder: Builder) -> Node:
-    """Read a constant as ``jsonb`` if it is the document of a function such as ``jsonb_each``."""
+    """Read a constant as ``jsonb`` if it is the document of a function such as ``jsonb_each``, or is joined to one."""
+    if node.get("function_name") == "||" and any(map(is_jsonb, operands := arguments_of(node))):
+        return with_arguments(node, [x if string_literal(x) is None else _as_jsonb(x, builder) for x in operands])
     if not _READER.match(node.get("function_name", "")) or not arguments_of(node):
         return node
     document, *others = arguments_of(node)
