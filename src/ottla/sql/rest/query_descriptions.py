@@ -85,11 +85,11 @@ class QueryDescriptions:
         kind = "PULL" if select.emit is None else "PUSH"
         return _description("", text, query.columns, properties) | details | {"queryType": kind}
 
-    def _persistent(self, query: Query, tasks: Sequence[TaskStatus] = ()) -> Entity:
+    def _persistent(self, query: Query, tasks: Sequence[TaskStatus] | None = None) -> Entity:
         sink, group = query.sink, self._engine.queries.application_id(query)
         job = self._engine.queries.running.get(query.id)
         path = path_text(query, is_joined=job is not None and job.specification.keeps_versions)
-        if tasks and path.endswith("in columns"):
+        if tasks is not None and path.endswith("in columns"):
             records = sum(task.decoded_in_columns for task in tasks)
             path += f" ({records} records decoded in columns since its tasks started on this server)"
         return _description(query.id, query.text, query.plan.columns, query.settings) | {
@@ -101,14 +101,17 @@ class QueryDescriptions:
             "consumerGroupId": group,
         }
 
-    async def _tasks(self, query: Query, catalog: Catalog) -> list[TaskStatus]:
+    async def _tasks(self, query: Query, catalog: Catalog) -> list[TaskStatus] | None:
+        """Return the tasks on this server, or None if the caller may not see the query's progress."""
+        if catalog.hides_progress(query):
+            return None
         running = self._engine.queries.running.get(query.id)
-        return [] if running is None or catalog.hides_progress(query) else await running.tasks()
+        return [] if running is None else await running.tasks()
 
-    def _running(self, query: Query, status: QueryStatus | None, tasks: Sequence[TaskStatus]) -> Entity:
+    def _running(self, query: Query, status: QueryStatus | None, tasks: Sequence[TaskStatus] | None) -> Entity:
         status = status or QueryStatus()
         errors = [{"timestamp": 0, "errorMessage": status.failure, "type": "UNKNOWN"}] if status.failure else []
-        progress: Entity = {"queryErrors": errors, "tasksMetadata": list(map(_task_metadata, tasks))}
+        progress: Entity = {"queryErrors": errors, "tasksMetadata": list(map(_task_metadata, tasks or ()))}
         progress |= entities.throttle_fields(status.throttled) | entities.recomputation_fields(status)
         progress |= entities.loss_fields(status.losses)
         return self._persistent(query, tasks) | self._state(status.state) | progress
