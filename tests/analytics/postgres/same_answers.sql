@@ -121,7 +121,22 @@ WITH t AS (SELECT 1 a, 2 b), u AS (WITH t AS (SELECT 3 c, 4 d, 1 a) SELECT * FRO
 SELECT * FROM (SELECT 2 z, 1 a, 7 c) x NATURAL FULL JOIN (VALUES (7, 3, 1), (8, 4, 5)) y(c, b, a) ORDER BY a
 WITH x AS (SELECT 2 z, 1 a), y AS (SELECT * FROM x NATURAL JOIN (SELECT 1 a, 3 b) w) SELECT *, 0 FROM y JOIN x USING (z) JOIN (SELECT 1 a) v ON true, unnest(ARRAY[y.a]) u
 WITH s AS (SELECT 2 z, 1 a), r AS (SELECT 3 b, 1 a) SELECT * FROM (SELECT 9 n) m, s RIGHT JOIN r USING (a) WHERE EXISTS (SELECT * FROM s q JOIN (SELECT m.n, 1 a) p USING (a), r)
+SELECT * FROM (VALUES (2, 1)) x(z, a) NATURAL JOIN (VALUES (3, 1)) y(b, a) GROUP BY a, z, b
+SELECT *, count(*) FROM (VALUES (2, 1)) x(z, a) NATURAL FULL JOIN (VALUES (3, 4)) y(b, a) GROUP BY a, x.z, b ORDER BY a
+SELECT * FROM (VALUES (2, 1)) x(z, a) JOIN (VALUES (3, 1)) y(b, a) USING (a) JOIN (SELECT 5 z, 6 a) v ON true GROUP BY x.a, x.z, b, v.z, v.a
+SELECT * FROM (VALUES (2, 1)) x(z, a) FULL JOIN (VALUES (3, 4)) y(b, a) USING (a), (SELECT 6 a) v ORDER BY 1
+WITH RECURSIVE r(n, a) AS (SELECT 1, 2 UNION ALL SELECT a, n + 1 FROM (SELECT * FROM r NATURAL JOIN (SELECT 2 a) s) j WHERE n < 2) SELECT * FROM r
+WITH RECURSIVE r(n, a) AS (SELECT 1, 2 UNION SELECT * FROM r NATURAL JOIN (SELECT 2 a) s) SELECT * FROM r ORDER BY n
+SELECT * FROM (VALUES (1), (2)) o(n), LATERAL (SELECT * FROM (SELECT n + 1 AS z, 1 a WHERE n > 0) x NATURAL JOIN (VALUES (n, 1)) y(b, a)) l ORDER BY n
+SELECT n FROM (VALUES (1), (2)) o(n) WHERE EXISTS (SELECT * FROM unnest(ARRAY[n]) a NATURAL JOIN (SELECT * FROM generate_series(2, n) a) y)
+SELECT * FROM (SELECT 2 z, 1 a) x JOIN (SELECT 3 b, 1 a) y USING (a), unnest(ARRAY[7]) WITH ORDINALITY u
+SELECT * FROM (SELECT 2 z, 1 a) x JOIN (SELECT 3 b, 1 a) y USING (a), unnest(ARRAY[7]) WITH ORDINALITY u(z, n), (SELECT 8 n) v
+SELECT * FROM (SELECT 2 b, 1::int a) x NATURAL JOIN (SELECT 1::bigint a) y
+-- Names that differ only in case
+SELECT t.a, (SELECT count(*) FROM (SELECT 1 AS "A", 2 AS a) s) FROM (SELECT 3 a) t, (SELECT 1 AS "A", 2 AS a) u
+SELECT a FROM (SELECT 1 AS a, 2 AS "A") t
 -- Other operands of a query that has jsonb
+SELECT coalesce(d::jsonb -> 'o', '{}') = '{"k":0}', coalesce(d::jsonb -> 'o', NULL, '{"b":1,"a" :[1.5,"\", :\\"]}')::text FROM (VALUES ('{"o": {"k" :0}}'), ('{}'), (NULL)) t(d)
 SELECT item::jsonb ->> 'a', item::jsonb ? 'a', count(*) FROM (VALUES ('{"a":1}'), ('{"a": 1}')) t(item) GROUP BY item::jsonb
 SELECT item::jsonb -> 'o', item::jsonb -> 'o' ->> 'k', count(*) FROM (VALUES ('{"o":{"k":1}}'), ('{"o": {"k": 1}, "b": 2}')) t(item) GROUP BY 1
 SELECT jsonb_object_keys(x::jsonb) k FROM (VALUES ('{"b":1,"a":2}')) t(x) ORDER BY k
@@ -132,6 +147,7 @@ SELECT jsonb_strip_nulls('{"a":null,"b":1}')::text, json_strip_nulls('{"a":null,
 SELECT * FROM jsonb_each_text('{"bb":1,"c":{"x":1},"c":[1,2]}')
 SELECT '{"a":1}'::jsonb IN ('{"a": 1}', '2'), '"a"'::jsonb = '"a"', '{"a":1}'::jsonb -> 'a' IN ('1.0')
 -- Precisions
+SELECT t::timestamp(2) with time zone, CAST(t AS timestamp(1) without time zone), t::timestamp(0) with time zone, t::timestamptz(3), t::timestamp(6) with time zone, t::timestamp(3) without time zone FROM unnest('{2024-01-01 10:00:00.9956,1999-01-01 10:00:00.505,infinity,NULL}'::text[]) t ORDER BY 1
 SELECT t::timestamp(2), CAST(t AS timestamp(4)), '2024-01-01 10:00:00.55'::timestamp(1) FROM unnest('{2024-01-01 10:00:00.995,1999-01-01 10:00:00.00505,infinity,NULL}'::text[]) t ORDER BY 1
 SELECT sum(x / 1.0), max(x / 1.0 * 1000) FROM (VALUES (90000000000000000000), (90000000000000000000)) t(x)
 -- Bytes beside text

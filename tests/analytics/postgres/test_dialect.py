@@ -16,7 +16,12 @@ from analytics.postgres.serving import fails_with, psycopg
 from analytics.postgres.shared_names import shared_calls
 from harness import seeds
 from harness.tables import each_row
+from ottla.analytics.engines.plans import serialized_plan
 from ottla.analytics.postgres import translator
+from ottla.analytics.postgres.dialect.functions import Macros
+from ottla.analytics.postgres.dialect.spelling import respell
+from ottla.analytics.postgres.statements.tokens import text_of, tokenize
+from ottla.analytics.postgres.statements.trees import Parser
 from ottla.client.sync import Producer
 from ottla.formats import AvroSerializer
 
@@ -175,8 +180,14 @@ def compared(call, rows, client, real):
         ("d -> 0 FROM (SELECT '1'::jsonb) t(d)", "22000", "cast"),
         ("unnest(ARRAY[ARRAY[1]])", "22000", "list()"),
         ("(array_agg(ARRAY[1]))[1]", "22000", "list()"),
+        ("unnest(b) FROM (SELECT a AS b FROM (SELECT array_agg(ARRAY[1]) AS a) s) t", "22000", "list()"),
+        ("a[1] FROM (SELECT array_agg(ARRAY[1])) t(a)", "22000", "list()"),
+        ("a[1] FROM (SELECT NULL AS a UNION ALL SELECT array_agg(ARRAY[1])) t", "22000", "list()"),
+        ("ARRAY[now()]::timestamp(2)[]", "0A000", "each element"),
         ("(1, 2)::text", "22000", "to_json"),
         ('"A" FROM (SELECT 1 AS a, 2 AS "A") t', "0A000", "only in case"),
+        ('u."A" FROM (WITH s AS (SELECT 1 AS a, 2 AS "A"), t AS (FROM s) FROM t) u', "0A000", "only in case"),
+        ('1 WHERE 2 IN (WITH s AS (SELECT 1 AS "A", 2 AS a), t AS (FROM s) SELECT t.a FROM t)', "0A000", "in case"),
         ("x / 3 FROM (VALUES (1e-9), (100000000000000000000000)) t(x)", "22000", "float"),
         ("make_interval(1, years => 1)", "42883", "mins"),
         ("format_type(x, NULL) FROM range(1) t(x), ORDERS", "0A000", "of a column"),
@@ -233,6 +244,8 @@ def test_parameters_mean_what_literals_mean(both):
         ),
         ("SELECT count(*) AS item, item / sum(item) OVER (), avg(item) OVER () FROM range(2)", (2, 1, 2)),
         ("SELECT lower('[A]') AS item WHERE item = '[a]'", ("[a]",)),
+        ("SELECT array_agg(l[1][1]) AS l, max(l[1]) FROM (SELECT [[1]] AS l)", ([1], [1])),
+        ("SELECT unnest(l), l[1], a[1] FROM (SELECT [[1]] AS l, array_agg(2) AS a)", ([1], [1], 2)),
         ("SELECT col1, #1 FROM (VALUES (1, 2))", (2, 1)),
         ("SELECT TRY(s::int + 1), TRY(s::date), TRY(7 / 2) FROM (SELECT 'x' AS s)", (None, None, 3)),
         (
@@ -323,6 +336,25 @@ def test_deep_expressions_are_answered(client):
     casts = client.execute(f"SELECT x{'::numeric' * 40}, {' + '.join(['x'] * 300)} FROM (VALUES (1.5)) t(x)")
     assert casts.fetchall() == [(Decimal("1.5"), 450)]
     assert client.execute(" UNION ALL ".join(["SELECT 1 / 2"] * 100)).fetchall() == [(0,)] * 100
+
+
+@pytest.mark.parametrize(
+    ("query", "values"),
+    [
+        ("SELECT x::jsonb ->> 'k' FROM t", 1),
+        ("SELECT value FROM t, jsonb_each_text(x::jsonb)", 1),
+        ("""SELECT coalesce(x::jsonb -> 'o', '{}') = '{"k": 0}' FROM t""", 3),
+    ],
+)
+def test_the_plan_normalizes_each_jsonb_value_once(query, values):
+    """Each copy that a macro makes of it costs milliseconds in each statement, and time for each row."""
+    with duckdb.connect() as database:
+        database.execute("CREATE TABLE t (x TEXT)")
+        respelled = text_of(respell(tokenize(query)))
+        text, _ = translator.Translator(Parser(database), Mock(), Mock()).translate(respelled, [])
+        Macros(database.execute).create_for(text)
+        plan = serialized_plan(database, text)
+    assert 0 < plan.count('"json_normalize"]') <= 2 * values  # It has the body of a lambda twice.
 
 
 def test_translated_conditions_still_limit_what_is_fetched(client, orders):

@@ -2,9 +2,8 @@
 
 import re
 from collections.abc import Callable, Sequence
-from contextlib import closing, suppress
+from contextlib import closing
 from functools import partial
-from itertools import takewhile
 from typing import Final
 
 import duckdb
@@ -13,8 +12,8 @@ from msgspec import Struct
 from ottla.analytics.database import identifier
 from ottla.analytics.postgres.catalog.definitions import STATEMENTS
 from ottla.analytics.postgres.dialect.builder import Values
-from ottla.analytics.postgres.dialect.names import with_column_names
-from ottla.analytics.postgres.dialect.stars import has_unknown_order, with_listed_columns
+from ottla.analytics.postgres.dialect.names import table_name, with_column_names
+from ottla.analytics.postgres.dialect.stars import has_unknown_order, outline, with_listed_columns
 from ottla.analytics.postgres.dialect.translation import translate
 from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.portals import Rows
@@ -86,18 +85,23 @@ class Translator:
     def _with_join_columns(self, tree: Node, arguments: Sequence[Argument]) -> Node:
         """List the columns of the stars that need it. Return the same tree if there is none."""
 
+        def described(query: Node) -> list[str]:
+            return [field.name for field in self._describe(self._parser.text(query), arguments)]
+
         def names_of(select: Node, table: Node) -> list[str]:
-            name = table["alias"] or table.get("table_name")
-            probe = self._parser.query(f"SELECT {identifier(name)}.*" if name else "SELECT *")
-            visible = _visible_ctes(tree, _locations(select["from_table"]))
-            scope = {"from_table": select["from_table"] if name else table, "cte_map": {"map": visible}}
-            return [field.name for field in self._describe(self._parser.text(probe | scope), arguments)]
+            scope = {"cte_map": {"map": _visible_ctes(tree, _locations(select["from_table"]))}}
+            alone = self._parser.query("SELECT *") | scope | {"from_table": table}
+            name = table_name(table)
+            try:
+                if not name:
+                    return described(alone)
+                star = self._parser.query(f"SELECT {identifier(name)}.*")
+                return described(star | scope | {"from_table": select["from_table"]})
+            except duckdb.BinderException:  # It refers to an outer query, or DuckDB cannot qualify WITH ORDINALITY.
+                return described(transform(alone, partial(outline, parser=self._parser)))
 
         def listed(node: Node) -> Node:
-            if has_unknown_order(node):
-                with suppress(duckdb.BinderException):  # It refers to an outer query.
-                    return with_listed_columns(node, self._parser, partial(names_of, node))
-            return node
+            return with_listed_columns(node, self._parser, partial(names_of, node)) if has_unknown_order(node) else node
 
         return transform(tree, listed) if any(map(has_unknown_order, nodes(tree))) else tree
 
@@ -145,11 +149,18 @@ class Translator:
 
 
 def _visible_ctes(tree: Node, tables: set[int]) -> list[Node]:
-    """Return the CTEs of the queries around some tables, without those that contain them and the later ones."""
+    """Return the CTEs that some tables can refer to. A recursive one that contains them has only its first part."""
     visible: dict[str, Node] = {}
     for query in nodes(tree):
-        if (ctes := query.get("cte_map", {}).get("map")) and tables <= _locations(query):
-            visible |= {cte["key"]: cte for cte in takewhile(lambda cte: tables.isdisjoint(_locations(cte)), ctes)}
+        ctes = query.get("cte_map", {}).get("map")
+        for cte in ctes if ctes and tables <= _locations(query) else ():
+            if not tables.isdisjoint(_locations(cte)):
+                body = cte["value"]["query_node"]
+                if body["type"] == "RECURSIVE_CTE_NODE" and tables <= _locations(body["right"]):
+                    first = body["left"] | {"cte_map": body["cte_map"]} if body["cte_map"]["map"] else body["left"]
+                    visible[cte["key"]] = cte | {"value": cte["value"] | {"query_node": first}}
+                break
+            visible[cte["key"]] = cte
     return list(visible.values())
 
 

@@ -7,7 +7,7 @@ from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
 from ottla.analytics.postgres.dialect.names import has_star
-from ottla.analytics.postgres.dialect.spelling import ROUNDED_TIMESTAMP
+from ottla.analytics.postgres.dialect.spelling import ROUNDED_PREFIX
 from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
 from ottla.analytics.postgres.statements.trees import Node, constant_text, find, is_parameter
 
@@ -17,6 +17,7 @@ _INTEGERS: Final = ("smallint", "integer", "bigint", "int", "int2", "int4", "int
 _DECIMALS: Final = ("decimal", "numeric")
 _LOCAL_TIMES: Final = ("date", "timestamp", "timestamp_s", "timestamp_ms")
 _INSTANTS: Final = ("timestamptz", "timestamp with time zone")
+_ROUNDED: Final = {ROUNDED_PREFIX + name: name for name in ("timestamp", "timestamptz")}
 _FRACTION: Final = re.compile(r"-?\d{0,19}\.\d{1,18}")
 # A time with an offset or a word behind it, and a date that does not start with its year.
 _UNUSUAL_TIME: Final = re.compile(
@@ -51,9 +52,11 @@ def translate_cast(cast: Node, builder: Builder) -> Node:
     target = cast["type_expr"]
     name = target["type_name"].lower()
     child = cast["child"]
-    if name == ROUNDED_TIMESTAMP:
-        exact = builder.parser.expression("$value::TIMESTAMP", value=child) | {"try_cast": cast["try_cast"]}
+    if name in _ROUNDED:
+        exact = builder.parser.expression(f"$value::{_ROUNDED[name]}", value=child) | {"try_cast": cast["try_cast"]}
         return builder.call("_rounded_timestamp", translate_cast(exact, builder), *target["children"])
+    if any(part["type_name"].lower() in _ROUNDED for part in find(target, "TYPE")):
+        raise unsupported("a precision of timestamps in an array", "Cast each element, or leave out the precision.")
     if is_parameter(child):
         return cast  # The gateway has added this cast, to the type of the argument.
     if _is_plain_numeric(target) and not cast["try_cast"]:
@@ -69,7 +72,7 @@ def translate_cast(cast: Node, builder: Builder) -> Node:
             return builder.apply(template, text, target["children"][0])
         return cast | {"child": text}
     if target.get("is_jsonb"):
-        return builder.call("_jsonb", child)
+        return builder.call("_jsonb", builder.call("_document", child))
     if (text := string_literal(child)) is not None:
         return cast | {"child": _input(text, name, builder)}
     if name == "list" and isinstance(value := builder.value(child), str) and value.startswith("{"):

@@ -27,7 +27,9 @@ def is_jsonb(node: Node) -> bool:
 
 
 def with_jsonb_argument(node: Node, builder: Builder) -> Node:
-    """Read a constant as ``jsonb`` if it is the document of a function such as ``jsonb_each``, or is joined to one."""
+    """Read a constant as ``jsonb`` if it is the document of a function such as ``jsonb_each``, or stands beside one."""
+    if node.get("type") == "OPERATOR_COALESCE" and any(map(is_jsonb, node["children"])):
+        return node | {"children": [_as_jsonb(operand, builder) for operand in node["children"]]}
     if node.get("function_name") == "||" and any(map(is_jsonb, operands := arguments_of(node))):
         return with_arguments(node, [x if string_literal(x) is None else _as_jsonb(x, builder) for x in operands])
     if not _READER.match(node.get("function_name", "")) or not arguments_of(node):
@@ -90,6 +92,8 @@ def _without_normalizing(call: Node, builder: Builder) -> Node | None:
     if not takes_path and (name not in (SPELLINGS["->"], "->>") or string_literal(operand) is None):
         return None
     extraction = with_arguments(renamed(call, SPELLINGS["#>" if takes_path else "->"]), [document, operand])
+    if not takes_path and not str(string_literal(operand)).startswith("$"):
+        extraction = parser.expression("json_field_value($document, $key)", document=document, key=operand)
     template = "json_value_text($member::jsonb)" if name in ("->>", SPELLINGS["#>>"]) else "$member::jsonb"
     return parser.expression(template, member=extraction | {"alias": ""})
 
@@ -120,6 +124,8 @@ def _source(node: Node) -> str:
     """Return the name of the type or the function that a value is extracted from."""
     while node.get("function_name") in _EXTRACTIONS:
         node = arguments_of(node)[0]
+    if node.get("type") == "OPERATOR_COALESCE" and all(map(is_jsonb, node["children"])):
+        return "jsonb"
     return str(node.get("type_expr", {}).get("type_name") or node.get("function_name", "")).lower()
 
 

@@ -1,9 +1,10 @@
 """The names that PostgreSQL gives to the columns of a result."""
 
 from collections import Counter
+from collections.abc import Iterator
 from typing import Final
 
-from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, ROUNDED_TIMESTAMP
+from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, ROUNDED_PREFIX
 from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.statements.trees import Node, arguments_of, find, nodes
 
@@ -25,7 +26,6 @@ _TYPES: Final = {
     "timestamp with time zone": "timestamptz",
     "timestamp_s": "timestamp",
     "timestamp_ms": "timestamp",
-    ROUNDED_TIMESTAMP: "timestamp",
 }
 
 
@@ -50,15 +50,37 @@ def _alias(item: Node, source: str) -> str:
 def refuse_names_that_differ_in_case(tree: Node) -> None:
     """Refuse a reference to the column ``"A"`` of a subquery that also has ``a``. DuckDB would take the first."""
     for select in find(tree, "SELECT_NODE"):
-        aliases = {item["alias"] for item in select["select_list"]}
+        aliases = dict.fromkeys(item["alias"] for item in select["select_list"])
         counts = Counter(alias.lower() for alias in aliases)
         for name in (name for name, count in counts.items() if count > 1):
-            if _reference_count(tree, name) > _reference_count(select, name):
+            first = next(alias for alias in aliases if alias.lower() == name)
+            # The tree does not tell "A" from A, which is a.
+            if any(used.lower() == name and not used == first == name for used in _references_to(select, tree)):
                 raise unsupported(f'a reference to one of several columns "{name}" that differ only in case')
 
 
-def _reference_count(tree: Node, name: str) -> int:
-    return sum(column["column_names"][-1].lower() == name for column in find(tree, "COLUMN_REF"))
+def _references_to(select: Node, tree: Node) -> Iterator[str]:
+    """Yield the names of the columns that other parts of the tree could take from a subquery or a CTE."""
+    ctes: set[str] = set()
+
+    def reads(part: Node) -> bool:
+        return any(node is select or node.get("table_name", "").lower() in ctes for node in nodes(part))
+
+    entries = [cte for query in nodes(tree) for cte in query.get("cte_map", {}).get("map", ())]
+    while found := {cte["key"].lower() for cte in entries if reads(cte)} - ctes:
+        ctes |= found
+    own = {id(column) for column in find(select, "COLUMN_REF")}
+    for query in find(tree, "SELECT_NODE"):
+        parts = nodes(query["from_table"], skip="subquery")
+        tables = {table_name(part).lower() for part in parts if "column_name_alias" in part and reads(part)}
+        for column in find(query, "COLUMN_REF") if tables else ():
+            *qualifiers, name = column["column_names"]
+            if id(column) not in own and (not qualifiers or qualifiers[-1].lower() in tables):
+                yield name
+
+
+def table_name(table: Node) -> str:
+    return str(table["alias"] or table.get("table_name", ""))
 
 
 def reused_aliases(tree: Node) -> set[str]:
@@ -138,7 +160,7 @@ def _weak_name(expression: Node) -> str:
         case {"class": "CAST", "type_expr": target}:
             while target["type_name"].lower() == "list":
                 target = target["children"][0]
-            name: str = target["type_name"].lower()
+            name: str = target["type_name"].lower().removeprefix(ROUNDED_PREFIX)
             return _TYPES.get(name, name)
         case {"class": "CASE"}:
             return "case"

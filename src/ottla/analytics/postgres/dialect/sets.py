@@ -26,8 +26,8 @@ _LISTS: Final = {
     **dict.fromkeys(("json_object_keys", "jsonb_object_keys"), "json_keys"),
 }
 _PAIRS: Final = {
-    **dict.fromkeys(("json_each", "jsonb_each"), "unnest(json_values_to_array($document))"),
-    **dict.fromkeys(("json_each_text", "jsonb_each_text"), "json_value_text(unnest(json_values_to_array($document)))"),
+    **dict.fromkeys(("json_each", "jsonb_each"), "unnest(json_values_to_array(_document))"),
+    **dict.fromkeys(("json_each_text", "jsonb_each_text"), "json_value_text(unnest(json_values_to_array(_document)))"),
 }
 _DUCKDB_PAIR_COLUMNS: Final = ("type", "atom", "id", "parent", "fullkey", "path", "json", "root", "rowid")
 # In FROM, a function that returns one value is a table of one row.
@@ -119,7 +119,8 @@ def _table(table: Node, builder: Builder, names: AbstractSet[str]) -> Node:
     if name in _PAIRS and len(arguments) == 1 and not keeps_columns:
         if table["with_ordinality"] == "WITH_ORDINALITY":
             raise unsupported(f"{name}() WITH ORDINALITY")
-        template = f"FROM (SELECT unnest(json_keys_to_array($document)) AS key, {_PAIRS[name]} AS value)"
+        items = f"unnest(json_keys_to_array(_document)) AS key, {_PAIRS[name]} AS value"
+        template = f"FROM (FROM (SELECT $document) _pairs(_document) SELECT {items})"
         pairs: Node = builder.parser.query(template, document=arguments[0])["from_table"]
         return pairs | {"alias": alias, "column_name_alias": columns}
     if name in _SCALARS:

@@ -12,8 +12,8 @@ SPELLINGS: Final = {"->": "->|", "#>": "|>", "#>>": "|>>", "#": "|^|", "?": "|@"
 CALL_PREFIX: Final = "called_"
 # DuckDB cannot parse LIKE ANY. In the tree, the pattern is a call of one of these.
 QUANTIFIERS: Final = {"any": "any_pattern", "some": "any_pattern", "all": "each_pattern"}
-# For timestamp(2), DuckDB would keep three digits.
-ROUNDED_TIMESTAMP: Final = "rounded_timestamp"
+# For timestamp(2), DuckDB would keep three digits. With a time zone, it takes no precision.
+ROUNDED_PREFIX: Final = "rounded_"
 _LIKE: Final = ("like", "ilike", "~~", "~~*", "!~~", "!~~*")
 _OPERATOR_FUNCTIONS: Final = ("regexp_matches", "regexp_full_match")
 _ONLY_DUCKDB_RESERVES: Final = (
@@ -37,7 +37,7 @@ def respell(tokens: list[Token]) -> list[Token]:
         elif ahead[0] == ")" and len(callers) > 1:
             callers.pop()
         is_type = previous == "::" or (previous == "as" and callers[-1] in ("cast", "try_cast"))
-        found = _type(ahead) if is_type or ahead[1].startswith("'") else _expression(ahead, previous)
+        found = _type(words[index : index + 7]) if is_type or ahead[1].startswith("'") else _expression(ahead, previous)
         if ahead[0] in SPELLINGS and previous not in _BEFORE_OPERAND:
             found = {0: SPELLINGS[ahead[0]]}
         if previous in _LIKE and ahead[0] in QUANTIFIERS and ahead[2] in ("select", "values", "with"):
@@ -90,8 +90,12 @@ def _type(words: list[str]) -> dict[int, str]:
             return {0: "bpchar"}
         case ["char" | "character", following, *_] if following not in ("(", "varying"):
             return {0: "bpchar(1)"}
-        case ["timestamp", "(", "1" | "2" | "4" | "5", *_]:
-            return {0: ROUNDED_TIMESTAMP}
+        case ["timestamp", "(", _, ")", "with", "time", "zone"]:
+            return {0: f"{ROUNDED_PREFIX}timestamptz", 4: "", 5: "", 6: ""}
+        case ["timestamp", "(", "1" | "2" | "4" | "5", ")", "without", "time", "zone"]:
+            return {0: f"{ROUNDED_PREFIX}timestamp", 4: "", 5: "", 6: ""}
+        case ["timestamp", "(", "1" | "2" | "4" | "5", *_] | ["timestamptz", "(", *_]:
+            return {0: ROUNDED_PREFIX + words[0]}
     return {}
 
 

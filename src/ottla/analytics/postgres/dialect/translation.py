@@ -58,13 +58,13 @@ def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
     refuse_names_that_differ_in_case(tree)
     has_jsonb = any(map(is_jsonb, nodes(tree)))
     groups_jsonb = has_jsonb and any(map(may_group_by_jsonb, nodes(tree)))
-    builds_arrays = any(map(_builds_array, nodes(tree)))
+    arrays = _array_names(tree) if any(map(_builds_array, nodes(tree))) else None
     renames_values = not any(map(_VALUES_COLUMN.fullmatch, names))
 
     def restructured(node: Node) -> Node:
         node = with_compared_fields(with_jsonb_argument(_prepared(node), builder), parser)
-        if builds_arrays:
-            node = _with_one_dimension(node, builder)
+        if arrays is not None:
+            node = _with_one_dimension(node, builder, arrays)
         node = with_star_columns(node, parser, renames_values=renames_values)
         node = with_sets(node, builder, names=columns)
         return with_jsonb_operands(node, builder, keeps_casts=groups_jsonb) if has_jsonb else node
@@ -88,12 +88,38 @@ def _builds_array(node: Node) -> bool:
     return node.get("function_name") == "array_agg"
 
 
-def _with_one_dimension(node: Node, builder: Builder) -> Node:
+def _array_names(tree: Node) -> set[str]:
+    """Return the names that subqueries give to columns which can have such an array."""
+    names: set[str] = set()
+    while True:
+        found = set()
+        for node in nodes(tree):
+            match node:
+                case {"select_list": items} if node is not tree:
+                    found |= {item["alias"].lower() for item in items if _uses_array(item, names)}
+                case {"type": "SET_OPERATION_NODE", "children": [first, *others]}:
+                    if any(_uses_array(query, names) for query in others):
+                        found |= {(item["alias"] or _name(item)).lower() for item in first.get("select_list", ())}
+                case {"column_name_alias": [_, *_] as columns} | {"aliases": [_, *_] as columns}:
+                    if "table_name" in node or _uses_array(node, names):
+                        found |= {column.lower() for column in columns}
+        if found <= names:
+            return names
+        names |= found
+
+
+def _uses_array(tree: Node, names: set[str]) -> bool:
+    return any(_builds_array(node) or ("column_names" in node and _name(node) in names) for node in nodes(tree))
+
+
+def _with_one_dimension(node: Node, builder: Builder, names: set[str]) -> Node:
     """Check the operand of what would take the elements of such an array for lists."""
 
     def checked(array: Node) -> Node:
         is_plain = is_constant(array) or has_star(array) or array.get("function_name") == "list_value"
-        return array if is_plain else builder.parser.expression("one_dimension($array)", array=array)
+        if is_plain or not _uses_array(array, names):
+            return array
+        return builder.parser.expression("one_dimension($array)", array=array)
 
     match node:
         case {"function_name": "unnest", "arguments": [_]}:

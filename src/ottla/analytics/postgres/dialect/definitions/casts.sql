@@ -63,7 +63,7 @@ FUNCTION _array_like(other array, string, items) AS pg._elements_like(other[1], 
 FUNCTION _array_like(other, string, items) AS pg._json_like(other, string);
 FUNCTION _elements_like(element numeric, items) AS pg._numeric_array(items);
 FUNCTION _elements_like(element, items) AS cast_to_type(items, [element]);
-FUNCTION _json_like(other json, string) AS coalesce(TRY(pg._jsonb(string)), string::JSON);
+FUNCTION _json_like(other json, string) AS coalesce(TRY(pg._jsonb(string::JSON)), string::JSON);
 FUNCTION _json_like(other array|nested, string) AS cast_to_type(string, other);
 FUNCTION _json_like(other, string) AS string;
 

@@ -1,4 +1,6 @@
 -- JSON. Structs and maps are JSON to a client. dialect/functions.py explains the format.
+-- DuckDB binds an argument again for each use, also in its own macros such as array_to_string. invoke() binds it once,
+-- but each lambda around an expression doubles it in the serialized plan.
 
 FUNCTION _document(x text|json|null) AS x::JSON;
 FUNCTION _document(x) AS pg._with_own_names(to_json(x), x);
@@ -9,34 +11,25 @@ FUNCTION _struct_as_json(x) AS x;
 FUNCTION _for_json(x nested|array) AS pg._document(x);
 FUNCTION _for_json(x) AS x;
 
--- Each token has the white space before it, and a key also its colon.
-FUNCTION _json_tokens(document) AS
-    regexp_extract_all(document::VARCHAR, '(?s)\s*(?:"(?:[^"\\]|\\.)*"(?:\s*:)?|[^\s"\[\]{},]+|\S)');
-FUNCTION _unspaced(token) AS ltrim(token, E' \t\n\r');
-
 -- PostgreSQL's text of jsonb, except that numbers have no trailing zeros. So equal documents have equal text.
-FUNCTION _jsonb(x) AS invoke(
-    lambda _json: if(regexp_full_match(_json, '"[^\\]*"|-?\d+(\.\d*[1-9])?|true|false|null'), _json, pg._normalized(_json)),
-    pg._document(x)
-);
-FUNCTION _normalized(x) AS array_to_string(list_transform(pg._json_tokens(pg._tagged(x)), lambda _tag: CASE
-    WHEN ends_with(_tag, ':') THEN '"' || _tag[11:] || ' '
-    WHEN starts_with(_tag, '"s') THEN '"' || _tag[3:]
-    WHEN starts_with(_tag, '"n') THEN _tag[3:-2]
-    WHEN _tag = ',' THEN ', '
-    ELSE _tag
-END), '')::JSON;
+FUNCTION _jsonb(document) AS
+    if(regexp_full_match(document, '"[^\\]*"|-?\d+(\.\d*[1-9])?|true|false|null'), document, pg._normalized(document));
+-- Puts a space after each comma and colon, and removes the tags.
+FUNCTION _normalized(document) AS regexp_replace(
+    rtrim(regexp_replace(pg._tagged(document)::VARCHAR, '(?:"(?:[^"\\]|\\.)*"|[^",:])+[,:]?', '\0 ', 'g')),
+    '(")(?:\d{9}|s)((?:[^"\\]|\\.)*")|"n([^"]*)"', '\1\2\3', 'g'
+)::JSON;
 -- Keys start with their length, by which jsonb sorts them. Scalars become strings, so that numbers keep their digits.
 -- A VARIANT keeps the last of equal keys.
-FUNCTION _tagged(x) AS json_normalize(array_to_string(list_transform(
-    list_transform(pg._json_tokens(pg._document(x)), lambda _spaced: pg._unspaced(_spaced)),
+FUNCTION _tagged(document) AS json_normalize(list_aggr(list_transform(
+    regexp_extract_all(document::VARCHAR, '"(?:[^"\\]|\\.)*"(?:\s*:)?|[^\s"\[\]{},]+|\S'),
     lambda _token: CASE
-        WHEN ends_with(_token, ':') THEN printf('"%09d', strlen(json_extract_string(_token[:-2], '$'))) || _token[2:]
+        WHEN ends_with(_token, ':') THEN printf('"%09d%s', strlen(json_extract_string(_token[:-2], '$')), _token[2:])
         WHEN starts_with(_token, '"') THEN '"s' || _token[2:]
         WHEN contains('[]{},', _token) THEN _token
         ELSE '"n' || regexp_replace(pg._without_exponent(_token), '^(-?\d+)(?:\.0*|(\.\d*[1-9])0*)$', '\1\2') || '"'
     END
-), '')::JSON::VARIANT::JSON)::JSON;
+), 'string_agg', '')::JSON::VARIANT::JSON)::JSON;
 FUNCTION _without_exponent(token) AS if(
     regexp_matches(token, '\d[eE]') AND TRY_CAST(token AS DECIMAL(38, 18))::VARCHAR::DOUBLE = token::DOUBLE,
     token::DECIMAL(38, 18)::VARCHAR,
@@ -50,14 +43,15 @@ FUNCTION _sortable(x json) AS
 FUNCTION _sortable(x) AS x;
 
 -- The members of an object or an array as they are written. DuckDB would drop white space, and read fractions as doubles.
-FUNCTION _json_members(document) AS if(
-    regexp_matches(document::VARCHAR, '^\s*' || pg._brackets(32)) OR json_type(document) NOT IN ('ARRAY', 'OBJECT'),
-    regexp_extract_all(
-        regexp_replace(document::VARCHAR, '^\s*[\[{]', ''),
-        '(?:\s*(?:"(?:[^"\\]|\\.)*"|[^"\[\]{},\s]|' || pg._brackets(32) || '))+'
-    ),
-    pg._fail('JSON that is nested more than 32 levels deep is not supported' || left(document::VARCHAR, 0))
-);
+-- A bracket remains alone if its value is too deep for the pattern.
+FUNCTION _json_members(document) AS invoke(lambda _members: if(
+    list_has_any(_members, ['[', '{']),
+    pg._fail('JSON that is nested more than 32 levels deep is not supported' || left(_members[1], 0)),
+    _members
+), regexp_extract_all(
+    regexp_replace(document::VARCHAR, '^\s*[\[{]', ''),
+    '(?:\s*(?:"(?:[^"\\]|\\.)*"|[^"\[\]{},\s]|' || pg._brackets(31) || '))+|[\[{]'
+));
 FUNCTION _brackets(depth) AS repeat('[\[{](?:"(?:[^"\\]|\\.)*"|[^"\[\]{}]|', depth) || '""' || repeat(')*[\]}]', depth);
 FUNCTION _member_value(member) AS regexp_replace(member, '^\s*(?:"(?:[^"\\]|\\.)*"\s*:\s*)?', '')::JSON;
 FUNCTION _json_values(document) AS [pg._member_value(_written) FOR _written IN pg._json_members(document)];
@@ -81,13 +75,13 @@ FUNCTION _json_element(document, place) AS invoke(lambda _found: if(
 ), json_extract(document, '$[' || place || ']'));
 
 -- A key that starts like one of DuckDB's paths is that path, unless the document has such a key.
-FUNCTION _path(key) AS if(key[:2] IN ('$.', '$[') OR key = '$', key, pg._key_path(key));
-FUNCTION "->"(document nested|array, key text) AS json_extract(pg._document(document), pg._path(key));
-FUNCTION "->"(document, key text) AS if(
-    pg._path(key) = key AND NOT json_exists(pg._document(document), pg._key_path(key)),
-    json_extract(pg._document(document), pg._path(key)),
-    pg._json_field(pg._document(document), key)
-);
+FUNCTION _is_path(key) AS key[:2] IN ('$', '$.', '$[');
+FUNCTION _field_or_path(document, key) AS
+    coalesce(pg._json_field(document, key), json_extract(document, if(pg._is_path(key), key, NULL)));
+FUNCTION "->"(document nested|array, key text) AS
+    json_extract(pg._document(document), if(pg._is_path(key), key, pg._key_path(key)));
+FUNCTION "->"(document json, key text) AS pg._field_or_path(document, key);
+FUNCTION "->"(document, key text) AS invoke(lambda _object: pg._field_or_path(_object, key), pg._document(document));
 FUNCTION "->"(document text|json, key integer) AS pg._json_element(document::JSON, key);
 FUNCTION "->"(document, key) AS json_extract(pg._document(document), key);
 FUNCTION "->>"(document, key) AS invoke(lambda _member: pg._json_text(_member), pg."->"(document, key));
@@ -112,7 +106,7 @@ FUNCTION _json_contains(a, b) AS len(list_reduce(
             len(regexp_extract_all(concat(_inner), '[\[{]')) + 3
         ),
         lambda _levels, _step: list_prepend(flatten(flatten([pg._candidates(_above) FOR _above IN _levels[1]])), _levels)
-    ), pg._tagged(a), pg._tagged(b)),
+    ), pg._tagged(pg._document(a)), pg._tagged(pg._document(b))),
     lambda _contained, _level: list_filter(_level, lambda _pair: pg._has_all(
         _pair, [list_has_any(_choices, _contained) FOR _choices IN pg._candidates(_pair)]
     ))
@@ -157,7 +151,7 @@ FUNCTION json_keys_to_array(document) AS if(
     json_keys(pg._document(document))
 );
 FUNCTION json_value_text(value) AS pg._json_text(value);
-FUNCTION json_field_value(document, key) AS pg._json_field(pg._document(document), key);
+FUNCTION json_field_value(document, key) AS pg._json_field(document, key);
 
 FUNCTION to_json(x array) AS pg._json_list('[', list_transform(x, lambda _item: pg._scalar_json(_item)), ',', ']');
 FUNCTION to_json(x) AS pg._scalar_json(x);

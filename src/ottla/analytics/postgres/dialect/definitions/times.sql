@@ -38,9 +38,12 @@ FUNCTION _truncate_by_row(field, x) AS CASE
 END;
 
 -- PostgreSQL rounds a half away from the year 2000.
-FUNCTION _rounded_timestamp(x, digits) AS if(isfinite(x), make_timestamp(
-    946684800000000 + pg._carry(epoch_us(x) - 946684800000000, (10 ** (6 - digits))::BIGINT) * (10 ** (6 - digits))::BIGINT
-), x);
+FUNCTION _rounded_timestamp(x timestamptz, digits) AS
+    if(isfinite(x), make_timestamptz(pg._rounded_microseconds(x, digits)), x);
+FUNCTION _rounded_timestamp(x, digits) AS if(isfinite(x), make_timestamp(pg._rounded_microseconds(x, digits)), x);
+FUNCTION _rounded_microseconds(x, digits) AS
+    946684800000000 + pg._carry(epoch_us(x) - 946684800000000, pg._last_digit(digits)) * pg._last_digit(digits);
+FUNCTION _last_digit(digits) AS (10 ** greatest(6 - digits, 0))::BIGINT;
 
 FUNCTION make_interval(years, months, weeks, days, hours, mins, secs) AS
     to_months(12 * years::INTEGER + months::INTEGER) + to_days(7 * weeks::INTEGER + days::INTEGER)
