@@ -21,6 +21,8 @@ class StatementThread:
     def __init__(self, interrupt: Callable[[], None]) -> None:
         self.ceiling: MemoryCeiling | None = None
         """Set by `ottla query`, which ends its process if a statement is abandoned or has exceeded the ceiling."""
+        self.may_abandon = True
+        """False in a process whose watchdog ends it instead. The session could not go on beside such a statement."""
         self.has_overrun = False
         self._interrupt = interrupt
         self._grace: GracePeriod | None = None
@@ -83,7 +85,7 @@ class StatementThread:
             if self.ceiling is not None and (overrun := self.ceiling.overrun()):
                 return overrun
             grace = self._grace
-            if future.done() or (grace is not None and grace.is_over()):
+            if future.done() or (self.may_abandon and grace is not None and grace.is_over()):
                 return None
             if grace is not None:
                 # DuckDB forgets an interrupt that arrives between two of its calls.

@@ -5,6 +5,7 @@ import os
 import pickle
 import signal
 import socket
+import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from functools import partial
@@ -17,6 +18,8 @@ from harness.clusters import ottla_command
 from harness.processes import end, first_line, is_running, spawn, usage, wait_until
 from ottla.analytics import connect
 from ottla.analytics.postgres.processes.state import pickled_connect
+from ottla.analytics.statement_thread import StatementThread
+from ottla.analytics.watchdog import GracePeriod
 from ottla.client import Plain
 from ottla.formats.registry_client import RegistryClient
 
@@ -47,6 +50,20 @@ def test_a_session_keeps_its_state_across_a_timeout(served, orders):
         assert client.execute("SELECT count(*) FROM pg_namespace", prepare=True).fetchone()[0] > 0
         assert client.execute("SHOW application_name").fetchone() == ("kept",)
         assert client.execute("SELECT hour(timestamptz '2026-01-01 00:00:00+00')").fetchone() == (9,)
+
+
+def test_a_statement_is_left_to_the_watchdog_after_its_grace_period(monkeypatch):
+    """If the session gave it up first, it would go on with a connection that is still busy."""
+    monkeypatch.setattr(GracePeriod, "is_over", lambda _: True)
+    interrupts = threading.Semaphore(0)
+    thread = StatementThread(interrupts.release)
+    thread.may_abandon = False
+
+    def ignore_interrupts() -> bool:
+        thread.interrupt()
+        return all(interrupts.acquire(timeout=60) for _ in range(3))
+
+    assert thread.run(ignore_interrupts)
 
 
 def test_memory_is_limited_in_the_catalog_too_and_later_messages_are_kept(served):
