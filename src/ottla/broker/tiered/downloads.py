@@ -13,6 +13,7 @@ from typing import Any, Final, TypeAlias, TypeVar, cast
 from ottla.broker.tiered.parts import ConcurrencyLimit, Quota, TieredParts
 from ottla.records.crc import crc32c
 from ottla.records.documents import decode_document
+from ottla.runtime.allocator import reuse_large_buffers
 from ottla.runtime.object_store import ObjectNotFoundError, ObjectStoreError
 from ottla.tiering.layout import Indexes, Manifest, SegmentKeys, parse_segment_key
 from ottla.wire.codec import Gathered
@@ -22,7 +23,6 @@ PARALLEL_BLOCKS_MIN: Final = 4
 """A read-ahead downloads blocks instead of single chunks if it is long enough for this many parallel requests."""
 DAMAGED_MAX: Final = 20
 ENTRY_OVERHEAD_BYTES: Final = 1024
-MMAP_THRESHOLD_BYTES: Final = 16 * 1024 * 1024
 
 T = TypeVar("T")
 _Span: TypeAlias = tuple[int, int]
@@ -48,7 +48,7 @@ class Downloads:
         self.cached_bytes = 0
         self.downloaded_bytes = 0
         self._damaged: dict[_Range, str] = {}
-        _raise_mmap_threshold()
+        reuse_large_buffers()
 
     def damaged(self) -> list[str]:
         """Return the errors of the latest damaged objects, unless they were read without one or deleted since."""
@@ -149,14 +149,6 @@ class Downloads:
         if len(self._damaged) > DAMAGED_MAX:
             del self._damaged[next(iter(self._damaged))]
         return DamagedObjectError(message)
-
-
-def _raise_mmap_threshold() -> None:
-    """Make glibc reuse the memory of freed downloads, instead of returning it to the kernel and faulting it in again.
-
-    Freeing a large block raises the dynamic mmap and trim thresholds (mallopt(3)). Its pages are never touched.
-    """
-    bytes(MMAP_THRESHOLD_BYTES)
 
 
 def _span(manifest: Manifest, position: int, size: int) -> _Span:

@@ -7,6 +7,7 @@ from functools import cache
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, TypeVar
 
+from ottla.runtime.allocator import reuse_large_buffers
 from ottla.runtime.logging import get_logger
 from ottla.sql.columnar.rule import ColumnarPlan, columnar_plan
 from ottla.sql.formats.schemas import Schemas
@@ -62,6 +63,7 @@ class Backlog:
             except Exception as error:  # Beside the wrong numpy, pyarrow raises ValueError or AttributeError.
                 self._give_up(error)
                 return None
+            reuse_large_buffers()
         if self._skips_left:
             self._skips_left -= 1
             return None
