@@ -89,7 +89,8 @@ def outcome(
             seen["commits"] += [(dict(task.positions), task.metadata_for("s", 0)) for task in run.tasks[:1]]
     run.run(Task.flush, run.tasks, in_batches=True)
     for task in run.tasks:
-        seen["state"] += [list(store.items()) for store in task.stores.values()]
+        # As text, because a sum may be NaN, which does not equal itself.
+        seen["state"] += [repr(list(store.items())) for store in task.stores.values()]
         seen["tasks"].append((task.positions, task.processor_metadata, task.dropped))
     return seen
 
