@@ -68,7 +68,8 @@ class Watermark:
         bounds = self.bounds
         if not self.waits:
             bounds = [WatermarkBound(time=inf, known_until=dict.fromkeys(self._queues, inf))]
-        time = max(map(self._time_of, bounds), default=NO_TIME)
+        allowed = list(map(self._times_of, bounds))
+        time = max((own for own, _ in allowed), default=NO_TIME)
         if time > NO_TIME + 1:
             self.time = max(time - 1, self.time or -1)
         barrier = (time, -1, "") if self.has_unsorted_input else None
@@ -76,7 +77,9 @@ class Watermark:
             queue = self._queues[topic]
             if queue.size:
                 continue
-            if (records := buffer.release(time + queue.lead_ms)) is None:
+            # No lead reaches past the records that existed: another writer may still forward older ones than those.
+            before = max((min(own + queue.lead_ms, known) for own, known in allowed), default=NO_TIME)
+            if (records := buffer.release(before)) is None:
                 barrier = (time, -1, "")
             else:
                 queue.add(records)
@@ -86,9 +89,12 @@ class Watermark:
         for buffer in self.buffers.values():
             buffer.close()
 
-    def _time_of(self, bound: WatermarkBound) -> int:
-        """Return the watermark that a bound allows: its time, but at most 1 ms past the records that it applies to."""
-        latest = NO_TIME
+    def _times_of(self, bound: WatermarkBound) -> tuple[int, int]:
+        """Return the watermark that a bound allows, and the time 1 ms past the records that it applies to.
+
+        The watermark is the bound's time, but at most 1 ms past those records, less the leads of their inputs.
+        """
+        latest = known = NO_TIME
         for topic, queue in self._queues.items():
             end = bound.known_until.get(topic, 0)
             if topic in self.buffers:
@@ -97,5 +103,6 @@ class Watermark:
                     times += queue.timestamps_before(inf)
             else:
                 times = queue.timestamps_before(end)
-            latest = max(latest, max(times, default=NO_TIME) - queue.lead_ms)
-        return int(min(bound.time, latest + 1))
+            newest = max(times, default=NO_TIME)
+            latest, known = max(latest, newest - queue.lead_ms), max(known, newest)
+        return int(min(bound.time, latest + 1)), known + 1

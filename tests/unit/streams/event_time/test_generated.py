@@ -17,6 +17,8 @@ from ottla.streams.event_time import ordering
 
 CASES = int(os.environ.get("OTTLA_EVENT_TIME_CASES", "110"))
 RECORDS = 240
+FAILED_SEEDS = (432046020, 432046207)
+"""Under live traffic, a joined table's key comes from two partitions, and the newer row is repartitioned first."""
 
 
 async def outcome(
@@ -31,7 +33,7 @@ async def outcome(
     return case.read(await simulation.run()), case.expected, simulation.dropped["late"], f"{kind}: {case.description}"
 
 
-@pytest.mark.parametrize("seed", seeds.several(CASES))
+@pytest.mark.parametrize("seed", [*seeds.several(CASES), *FAILED_SEEDS])
 async def test_the_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_path(monkeypatch, in_columns=False)
     actual, expected, late, description = await outcome(seed, monkeypatch)
