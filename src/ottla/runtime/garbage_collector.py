@@ -1,4 +1,4 @@
-"""Settings of Python's garbage collector for the process of a broker.
+"""Settings of how a process frees memory: Python's garbage collector in a broker, and the C library's allocator.
 
 Waiting requests hold thousands of objects, and none of them is in a reference cycle. With Python's defaults the
 collector scans the youngest generation after every 700 allocations, and the broker's whole state in each full
@@ -14,6 +14,7 @@ THRESHOLDS: Final = (50_000, 20, 50)
 """Allocations per collection of generation 0, then collections of each generation per collection of the next."""
 IMMORTAL_OBJECTS_MAX: Final = 1000
 """Python 3.12 counts a few hundred of its own objects as frozen. A program that freezes has many thousands."""
+MMAP_THRESHOLD_BYTES: Final = 16 * 1024 * 1024
 
 
 def relax() -> None:
@@ -61,3 +62,11 @@ def loading() -> Iterator[None]:
         if gc.get_freeze_count() <= IMMORTAL_OBJECTS_MAX:
             gc.freeze()
             gc.unfreeze()
+
+
+def reuse_large_buffers() -> None:
+    """Make glibc reuse the memory of freed buffers, instead of returning it to the kernel and faulting it in again.
+
+    Freeing a large block raises the dynamic mmap and trim thresholds (mallopt(3)). Its pages are never touched.
+    """
+    bytes(MMAP_THRESHOLD_BYTES)

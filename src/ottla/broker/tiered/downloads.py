@@ -13,7 +13,7 @@ from typing import Any, Final, TypeAlias, TypeVar, cast
 from ottla.broker.tiered.parts import ConcurrencyLimit, Quota, TieredParts
 from ottla.records.crc import crc32c
 from ottla.records.documents import decode_document
-from ottla.runtime.allocator import reuse_large_buffers
+from ottla.runtime.garbage_collector import reuse_large_buffers
 from ottla.runtime.object_store import ObjectNotFoundError, ObjectStoreError
 from ottla.tiering.layout import Indexes, Manifest, SegmentKeys, parse_segment_key
 from ottla.wire.codec import Gathered

@@ -7,7 +7,7 @@ from functools import cache
 from importlib.util import find_spec
 from typing import TYPE_CHECKING, Final, TypeVar
 
-from ottla.runtime.allocator import reuse_large_buffers
+from ottla.runtime.garbage_collector import reuse_large_buffers
 from ottla.runtime.logging import get_logger
 from ottla.sql.columnar.rule import ColumnarPlan, columnar_plan
 from ottla.sql.formats.schemas import Schemas
