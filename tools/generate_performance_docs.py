@@ -19,7 +19,7 @@ from performance_docs.sections import SECTIONS
 REPOSITORY = Path(__file__).resolve().parent.parent
 TEMPLATE = Path(__file__).with_name("performance_docs") / "page.md"
 OTTLA = "Ottla"
-WORDS_MAX = 1500
+WORDS_MAX = 1600
 README_SECTION = re.compile(r"(?<=\n## Performance\n\n).*?(?=\n\n## )", re.DOTALL)
 
 

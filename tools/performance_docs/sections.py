@@ -224,10 +224,10 @@ def _sql(results: Results) -> Iterator[str]:
     yield _engines(loads, "flink", "Flink")
     if BASE in results.samples["filter"]["per_second"]:
         yield "Without the extra `analytics`, which reads [backlogs in columns](reference/sql.md#backlogs-in-columns):"
-        yield _engines(loads, "flink", "Flink", ours=BASE)
-        rows = [*loads, Workload(results, "group-by-avro", "`GROUP BY` of Avro")]
-        gains = ", ".join(f"{load.label} {times(load.ratio('per_cpu_second', 'ottla', BASE))}" for load in rows)
-        yield f"Per CPU second, with the extra against without: {gains}."
+        yield _engines([load for load in loads if load.label != QUERIES["join"]], "flink", "Flink", ours=BASE)
+        avro = Workload(results, "group-by-avro")
+        rates = [avro.figure("per_second", engine) for engine in ("ottla", BASE)]
+        yield f"`GROUP BY` reads {rates[0]} Avro records/s with the extra, and {rates[1]} without."
     yield conditions(results)
 
 
