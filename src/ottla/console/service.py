@@ -10,7 +10,7 @@ from ottla.console.routes.endpoint import write_error
 from ottla.console.routes.table import routes
 from ottla.console.settings import console_settings
 from ottla.console.standard_sql.runner import StandardSql
-from ottla.console.users import UserBackends
+from ottla.console.users import user_backends
 from ottla.monitoring.platform import PlatformMetrics
 from ottla.services.http import application
 from ottla.services.metrics import Neighbours
@@ -29,7 +29,7 @@ class Console:
         self._backends = Backends(settings, standard_sql)
         authenticator = authenticator_for(settings.security, self._backends.client_config, "console")
         self._authenticator = authenticator
-        self._users = None if authenticator is None else UserBackends(settings, authenticator, standard_sql)
+        self._users = None if authenticator is None else user_backends(settings, authenticator, standard_sql)
         self.metrics = PlatformMetrics(
             self._backends.client_config, neighbours or Neighbours(), is_read_only=settings.read_only
         )
