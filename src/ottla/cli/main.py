@@ -44,6 +44,7 @@ COMMANDS: Final = {
     "query": ("ottla.cli.commands.query", "Query topics as tables, with standard SQL."),
     "quota": ("ottla.cli.commands.quota", "List, set and remove client quotas."),
     "registry": ("ottla.cli.commands.registry", "Run a schema registry for any Kafka cluster."),
+    "rest": ("ottla.cli.commands.rest", "Run the REST proxy for any Kafka cluster."),
     "schema": ("ottla.cli.commands.schema", "List, register, check and delete schemas."),
     "sql": ("ottla.cli.commands.sql", "Run SQL over the topics of any Kafka cluster."),
     "start": ("ottla.cli.commands.start", "Run a broker and the platform's services."),

@@ -2,6 +2,9 @@
 
 A value of a union may stand alone, or in Avro's own form for JSON, in which the name of its type stands before it:
 ``{"string": "x"}``.
+
+With ``standard``, what is valid in Avro's own form has the meaning that it has there: bytes, and so decimals, are the
+characters U+0000 to U+00FF, and the name of a type comes before the field of a record or the key of a map.
 """
 
 from base64 import b64decode
@@ -20,27 +23,29 @@ from ottla.formats.values.avro_numbers import (
 from ottla.formats.values.avro_unions import branch_name, only_match
 
 
-def from_json(schema: AvroSchema, value: Any, path: str = "") -> Any:
+def from_json(schema: AvroSchema, value: Any, path: str = "", *, standard: bool = False) -> Any:
     """Return a value as ``fastavro`` writes it. Raises ``AvroError`` with the place that does not fit."""
     match schema.kind:
         case "union":
-            return _of_union(schema, value, path)
+            return _of_union(schema, value, path, standard=standard)
         case "record" | "error":
-            return _record(schema, value, path)
+            return _record(schema, value, path, standard=standard)
         case "array":
             _check(isinstance(value, list), schema, value, path)
-            return [from_json(schema.inner, one, f"{path}/{number}") for number, one in enumerate(value)]
+            return [from_json(schema.inner, one, f"{path}/{at}", standard=standard) for at, one in enumerate(value)]
         case "map":
             _check(isinstance(value, dict), schema, value, path)
-            return {name: from_json(schema.inner, one, f"{path}/{name}") for name, one in value.items()}
+            return {key: from_json(schema.inner, one, f"{path}/{key}", standard=standard) for key, one in value.items()}
         case "enum":
             if value not in schema.symbols:
                 raise AvroError(path, f"{value!r} is not one of {', '.join(schema.symbols)}")
             return value
+        case "bytes" | "fixed" if standard and isinstance(value, str):
+            return _code_points(schema, value, path)
     return _scalar(schema, value, path)
 
 
-def _record(schema: AvroSchema, value: Any, path: str) -> dict[str, Any]:
+def _record(schema: AvroSchema, value: Any, path: str, *, standard: bool) -> dict[str, Any]:
     _check(isinstance(value, dict), schema, value, path)
     names = {field.name for field in schema.fields}
     unknown = next((name for name in value if name not in names), None)
@@ -49,7 +54,7 @@ def _record(schema: AvroSchema, value: Any, path: str) -> dict[str, Any]:
     found = {}
     for field in schema.fields:
         if field.name in value:
-            found[field.name] = from_json(field.schema, value[field.name], f"{path}/{field.name}")
+            found[field.name] = from_json(field.schema, value[field.name], f"{path}/{field.name}", standard=standard)
         elif field.default is MISSING:
             if not _takes_null(field.schema):
                 raise AvroError(path, f"{schema.short_name} needs field {field.name!r}")
@@ -61,8 +66,10 @@ def _takes_null(schema: AvroSchema) -> bool:
     return schema.kind == "null" or any(one.kind == "null" for one in schema.branches)
 
 
-def _of_union(schema: AvroSchema, value: Any, path: str) -> Any:
+def _of_union(schema: AvroSchema, value: Any, path: str, *, standard: bool) -> Any:
     """Return ``(branch name, value)``, so that ``fastavro`` does not guess the branch."""
+    if standard and (named := _named_branch(schema, value, path, standard=True)) is not None:
+        return named
     try:
         if is_number(value) and (number := convert_in_union(schema, value)) is not None:
             return branch_name(number[0]), number[1]
@@ -73,7 +80,7 @@ def _of_union(schema: AvroSchema, value: Any, path: str) -> Any:
     matches, faults = {}, []
     for branch in branches:
         try:
-            matches[branch] = from_json(branch, value, path)
+            matches[branch] = from_json(branch, value, path, standard=standard)
         except AvroError as error:
             faults.append(error)
     if matches:
@@ -82,11 +89,8 @@ def _of_union(schema: AvroSchema, value: Any, path: str) -> Any:
         except ValueError as error:
             raise AvroError(path, str(error)) from None
         return branch_name(chosen), matches[chosen]
-    if isinstance(value, dict) and len(value) == 1:
-        ((name, inner),) = value.items()
-        for branch in sorted(branches, key=lambda branch: branch.name != name):
-            if name in (branch_name(branch), branch.short_name):
-                return branch_name(branch), from_json(branch, inner, f"{path}/{name}")
+    if (named := _named_branch(schema, value, path, standard=standard)) is not None:
+        return named
     # The fault that lies deepest belongs to the type that fits best; that the value is not null says least.
     raise max(
         faults,
@@ -97,6 +101,16 @@ def _of_union(schema: AvroSchema, value: Any, path: str) -> Any:
         ),
         default=AvroError(path, "the union is empty"),
     )
+
+
+def _named_branch(schema: AvroSchema, value: Any, path: str, *, standard: bool) -> tuple[str, Any] | None:
+    """Return the branch and the value of ``{"NAME": value}``; None for any other value."""
+    if isinstance(value, dict) and len(value) == 1:
+        ((name, inner),) = value.items()
+        for branch in sorted(schema.branches, key=lambda branch: branch.name != name):
+            if name in (branch_name(branch), branch.short_name):
+                return branch_name(branch), from_json(branch, inner, f"{path}/{name}", standard=standard)
+    return None
 
 
 def _scalar(schema: AvroSchema, value: Any, path: str) -> Any:
@@ -125,6 +139,18 @@ def _bytes(schema: AvroSchema, value: str, path: str) -> bytes:
         data = b64decode(value, validate=True)
     except ValueError:
         raise AvroError(path, f"{value[:40]!r} is not valid base64, which {schema.kind} needs in JSON") from None
+    return _sized(schema, data, path)
+
+
+def _code_points(schema: AvroSchema, value: str, path: str) -> bytes:
+    try:
+        data = value.encode("latin-1")
+    except UnicodeEncodeError:
+        raise AvroError(path, f"{value[:40]!r} has a character above U+00FF, so it is not {schema.kind}") from None
+    return _sized(schema, data, path)
+
+
+def _sized(schema: AvroSchema, data: bytes, path: str) -> bytes:
     if schema.kind == "fixed" and len(data) != schema.size:
         raise AvroError(path, f"{schema.short_name} has {schema.size} bytes, not {len(data)}")
     return data

@@ -67,8 +67,11 @@ class TextSerializer(SchemaSerializer):
         return schema_type(*self._in_use, connect=False, depth=1)
 
 
-def declared_for_json(kind: str, text: str, references: Mapping[str, str], message: str | None) -> Declared:
-    """Return a schema that values of JSON are written with. Raises ``ValueError``."""
+def declared_for_json(
+    kind: str, text: str, references: Mapping[str, str], message: str | None, *, standard_avro: bool = False
+) -> Declared:
+    """Return a schema that values of JSON are written with; with ``standard_avro`` they are in Avro's JSON encoding.
+    Raises ``ValueError``."""
     # Each format is loaded only where it is used.
     if kind == "AVRO":
         from ottla.formats.avro import declared_avro  # noqa: PLC0415
@@ -76,7 +79,7 @@ def declared_for_json(kind: str, text: str, references: Mapping[str, str], messa
         from ottla.formats.avro_text import from_json  # noqa: PLC0415
 
         schema = parse_avro(text, list(references.values()), check_names=False)
-        return declared_avro(text, references, lambda value: from_json(schema, value))
+        return declared_avro(text, references, lambda value: from_json(schema, value, standard=standard_avro))
     if kind == "PROTOBUF":
         from ottla.formats.protobuf import declared_proto  # noqa: PLC0415
 

@@ -33,7 +33,7 @@ EVERYWHERE: Final = ("0.0.0.0", "::", "")  # noqa: S104 - compared with
 BACKLOG: Final = 128
 REGISTRY_URL: Final = "schema.registry.url"
 SQL_LISTENER: Final = "ksql.advertised.listener"
-REGISTRY_USERS: Final = ("sql", "console")
+REGISTRY_USERS: Final = ("sql", "console", "rest")
 """The services that read values themselves; the clients of the others do not know the registry's settings."""
 POOL_USERS: Final = ("sql", "connect")
 """The services that run jobs: their classes also take the worker pool."""
@@ -53,6 +53,7 @@ SERVICES: Final[Mapping[str, KnownService]] = {
     "connect": KnownService(8083, "ottla.connect.service", "Connect"),
     "sql": KnownService(8088, "ottla.sql.service", "Sql"),
     "console": KnownService(8080, "ottla.console.service", "Console"),
+    "rest": KnownService(8082, "ottla.rest_proxy.service", "RestProxy"),
 }
 
 
@@ -154,8 +155,10 @@ def make_service(
     elif name == "sql":
         config = {SQL_LISTENER: url_of(listening, split_security(config)[0].scheme), **config}
     make = getattr(import_module(known.module), known.name)
-    # The console works with the credentials of its users, so the brokers apply their quotas.
-    further: dict[str, object] = {"neighbours": neighbours} if name == "console" else {"quotas": quotas}
+    # The console and the REST proxy work with the credentials of their users, so the brokers apply their quotas.
+    further: dict[str, object] = {} if name in ("console", "rest") else {"quotas": quotas}
+    if name == "console":
+        further["neighbours"] = neighbours
     if name in POOL_USERS:
         further["pool"] = pool
     service: Service = make(config, **further)

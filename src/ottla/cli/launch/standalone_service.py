@@ -30,6 +30,7 @@ SETTINGS_PARSERS: Final = {
     "connect": "ottla.connect.config.worker_settings:worker_settings",
     "console": "ottla.console.settings:console_settings",
     "registry": "ottla.registry.instance_settings:instance_settings",
+    "rest": "ottla.rest_proxy.settings:rest_settings",
     "sql": "ottla.sql.server_settings:server_settings",
 }
 """Functions that parse a service's settings. The result has ``clients``, ``security`` and ``warnings``."""

@@ -1,6 +1,5 @@
 """How the registry answers: fields without a value are left out, errors have Confluent's codes."""
 
-from contextlib import suppress
 from http import HTTPStatus
 from typing import Any, Final
 
@@ -13,6 +12,7 @@ from ottla.registry.schemas.schema import Schema
 from ottla.registry.store import contexts
 from ottla.registry.store.records import StoredSchema
 from ottla.services.http import HttpError, json_response
+from ottla.services.negotiation import preferred
 
 MEDIA_TYPE: Final = "application/vnd.schemaregistry.v1+json"
 MEDIA_TYPES: Final = (MEDIA_TYPE, "application/vnd.schemaregistry+json", "application/json")
@@ -37,24 +37,10 @@ def write_error(status: int, code: int | None, message: str) -> Response:
 
 def negotiate(accept: str) -> str:
     """Return the media type for an ``Accept`` header (RFC 9110, section 12.5.1). Raises ``HttpError`` 406."""
-    weights = dict(_weighted(entry) for entry in accept.lower().split(",") if entry.strip()) or {"*/*": 1.0}
-
-    def weight(media_type: str) -> float:
-        return next((weights[name] for name in (media_type, "application/*", "*/*", "*") if name in weights), 0.0)
-
-    best = max(MEDIA_TYPES, key=weight)
-    if not weight(best) > 0:
+    best = preferred(accept, MEDIA_TYPES)
+    if best is None:
         raise HttpError(406, f"the Accept header must allow one of {', '.join(MEDIA_TYPES)}")
     return best
-
-
-def _weighted(entry: str) -> tuple[str, float]:
-    media_range, *parameters = (part.strip() for part in entry.split(";"))
-    for parameter in parameters:
-        if parameter.startswith("q="):
-            with suppress(ValueError):
-                return media_range, float(parameter[2:])
-    return media_range, 1.0
 
 
 class Describer:

@@ -1,0 +1,75 @@
+"""Avro's binary encoding as Avro's JSON encoding (section "JSON Encoding" of the specification).
+
+The value of a union stands behind the name of its type, ``{"string": "x"}``. Bytes are the characters U+0000 to U+00FF,
+and a logical type is its underlying type. A decoded value no longer tells which branch it had, so this reads the bytes.
+``avro_text.from_json`` with ``standard`` is the inverse.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from io import BytesIO
+from typing import Any, Final
+
+from fastavro.io.binary_decoder import BinaryDecoder
+
+from ottla.formats.avro_schema import AvroSchema, is_bare_bytes
+from ottla.formats.values.avro_unions import branch_name
+from ottla.formats.values.json_output import to_json
+
+EMPTY_ITEMS_MAX: Final = 100_000
+"""Of one value. Nulls and empty records take no bytes, so a few bytes can announce any number of them."""
+_SCALARS: Final[Mapping[str, Callable[[Any], Any]]] = {
+    "null": BinaryDecoder.read_null,
+    "boolean": BinaryDecoder.read_boolean,
+    "int": BinaryDecoder.read_long,
+    "long": BinaryDecoder.read_long,
+    "float": BinaryDecoder.read_float,
+    "double": BinaryDecoder.read_double,
+    "string": BinaryDecoder.read_utf8,
+}
+
+
+def to_avro_json(schema: AvroSchema, payload: bytes) -> bytes:
+    """Return a payload as JSON. Raises an exception of any kind for bytes that do not match the schema."""
+    return to_json(payload.decode("latin-1") if is_bare_bytes(schema) else _Reader(payload).read(schema))
+
+
+class _Reader:
+    def __init__(self, payload: bytes) -> None:
+        self._decoder: Any = BinaryDecoder(BytesIO(payload))
+        self._items_left = len(payload) + EMPTY_ITEMS_MAX
+
+    def read(self, schema: AvroSchema) -> Any:
+        decoder = self._decoder
+        match schema.kind:
+            case "record" | "error":
+                return {field.name: self.read(field.schema) for field in schema.fields}
+            case "union":
+                branch = schema.branches[self._index()]
+                return None if branch.kind == "null" else {branch_name(branch): self.read(branch)}
+            case "enum":
+                return schema.symbols[self._index()]
+            case "array":
+                return [self.read(schema.inner) for _ in self._items()]
+            case "map":
+                return {decoder.read_utf8(): self.read(schema.inner) for _ in self._items()}
+            case "bytes":
+                return decoder.read_bytes().decode("latin-1")
+            case "fixed":
+                return decoder.read_fixed(schema.size).decode("latin-1")
+        return _SCALARS[schema.kind](decoder)
+
+    def _index(self) -> int:
+        index: int = self._decoder.read_long()
+        if index < 0:
+            raise ValueError(f"{index} is not the index of a branch or a symbol")
+        return index
+
+    def _items(self) -> Iterator[int]:
+        """Yield once for each item of an array or a map, which come in blocks."""
+        while count := self._decoder.read_long():
+            if count < 0:
+                self._decoder.read_long()  # The size of the block in bytes.
+            self._items_left -= abs(count)
+            if self._items_left < 0:
+                raise ValueError("the value announces more items than it can hold")
+            yield from range(abs(count))

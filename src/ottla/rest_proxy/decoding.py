@@ -1,0 +1,74 @@
+"""The keys and values of records, embedded in JSON: the inverse of ``encoding``."""
+
+from collections.abc import Awaitable, Callable
+from functools import lru_cache, partial
+from typing import Any, Final
+
+import msgspec
+from msgspec import Raw
+
+from ottla.formats.contracts.enforcement import with_read_rules
+from ottla.formats.framing import Headers, Part
+from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
+from ottla.formats.registry.readers import Message, SchemaReaders
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
+from ottla.rest_proxy.encoding import NULL
+from ottla.rest_proxy.media_types import Format
+
+READERS_MAX: Final = 100
+"""The combinations of format and subject whose readers are kept."""
+
+
+class Decoder:
+    """Reads keys and values for one user."""
+
+    def __init__(
+        self, registry: Callable[[], RegistryClient], in_thread: Callable[[Callable[[], Any]], Awaitable[Any]]
+    ) -> None:
+        self._cache = SchemaCache(registry)
+        self._in_thread = in_thread
+        self._readers = lru_cache(READERS_MAX)(self._readers_of)
+
+    async def decode(self, embedded: Format, topic: str, part: Part, data: bytes | None, headers: Headers = ()) -> Raw:
+        """Return a key or a value as JSON, after the rules of its schema have run.
+
+        Raises ``ValueError`` if the record is at fault; else ``RegistryClientError``, or ``HttpError`` without a
+        registry.
+        """
+        if data is None:
+            return NULL
+        if embedded is Format.BINARY:
+            return Raw(msgspec.json.encode(data))
+        while True:
+            try:
+                if embedded is Format.JSON:
+                    return msgspec.json.decode(data.decode(), type=Raw)
+                return Raw(self._readers(embedded, topic_subject(topic, part)).read_record(part, data, headers))
+            except SchemaNeeded as needed:
+                await self._in_thread(needed.fetch)
+            except (ValueError, RegistryClientError):
+                raise
+            except Exception as error:  # Of any kind: the libraries raise whatever the bytes lead to.
+                raise ValueError(f"not valid {embedded}: {str(error) or type(error).__name__}") from None
+
+    def _readers_of(self, embedded: Format, subject: str) -> SchemaReaders[bytes]:
+        def schema_of(name: Any) -> RegisteredSchema:
+            schema = self._cache.find(name, subject)
+            if schema is None:
+                # A schema that was unknown may have been registered since, so the registry is asked each time.
+                raise SchemaNeeded(name, partial(self._cache.load, name, subject))
+            return schema
+
+        return SchemaReaders(schema_of, with_read_rules(_json_reader), embedded.schema_type)
+
+
+def _json_reader(schema: RegisteredSchema, message: Message) -> Callable[[bytes], bytes]:
+    # Each format is loaded only where it is used.
+    if schema.type == "AVRO":
+        from ottla.formats.avro_json import to_avro_json  # noqa: PLC0415
+        from ottla.formats.avro_schema import parse_avro  # noqa: PLC0415
+
+        return partial(to_avro_json, parse_avro(schema.text, list(schema.references.values()), check_names=False))
+    from ottla.formats.texts import json_text_reader  # noqa: PLC0415
+
+    return json_text_reader(schema, message)

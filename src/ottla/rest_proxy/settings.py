@@ -1,0 +1,89 @@
+"""The settings of the REST proxy, under the names of Confluent's `kafka-rest.properties` where it has them."""
+
+from collections.abc import Mapping
+from typing import Any, Final
+
+from msgspec import Struct
+
+from ottla.client._internal import CLIENT_SETTINGS, REGISTRY_PREFIXES, applicable, client_options, concerns_security
+from ottla.services.security.settings import SecuritySettings, split_security
+from ottla.settings.definition import Definition, Values
+from ottla.settings.errors import SettingError
+from ottla.settings.setting import Setting, Type, family, ignored
+
+MIB: Final = 1024 * 1024
+
+SETTINGS: Final = Definition(
+    BODY_BYTES := Setting(
+        "request.max.bytes", Type.INT, "The largest body of a request.", default=8 * MIB, minimum=1024
+    ),
+    BUFFER_BYTES := Setting(
+        "request.buffer.bytes",
+        Type.LONG,
+        "The bodies of all requests in progress. At least twice `request.max.bytes`.",
+        default=32 * MIB,
+    ),
+    CLIENT := family("client.*", "Settings of all Kafka clients, such as `client.security.protocol`."),
+    PRODUCER := family("producer.*", "Settings of the producers, such as `producer.compression.type`."),
+    CONSUMER := family("consumer.*", "Settings of the consumers, such as `consumer.isolation.level`."),
+    *ignored("id, host.name", "URLs in responses have the host of the request"),
+)
+
+PRODUCER_DEFAULTS: Final = {"linger.ms": 0, "max.block.ms": 10_000, "max.request.size": 8 * MIB}
+"""A request is a batch already, and the topic decides how large a record may be."""
+PRODUCER_TIMEOUTS: Final = {"delivery.timeout.ms": 30_000, "request.timeout.ms": 15_000}
+"""The proxy responds before an HTTP client gives up and sends the records again. They depend on each other."""
+
+
+class RestSettings(Struct, frozen=True, kw_only=True):
+    """The parsed settings. ``clients`` has those of all Kafka clients and of the schema registry's client."""
+
+    values: Values
+    """Of ``SETTINGS``."""
+    clients: dict[str, Any]
+    producer: dict[str, Any]
+    """What the producers have in addition to ``clients``."""
+    security: SecuritySettings = SecuritySettings()
+    warnings: tuple[str, ...] = ()
+
+
+def rest_settings(config: Mapping[str, Any]) -> RestSettings:
+    """Parse the settings. Raises ``ValueError``."""
+    security, config = split_security(config)
+    config = {key: value for key, value in config.items() if key != "listeners"}
+    shared = {key: value for key, value in config.items() if _is_client_setting(key)}
+    values = SETTINGS.parse({key: value for key, value in config.items() if key not in shared}, CLIENT_SETTINGS)
+    if values[BUFFER_BYTES] < 2 * values[BODY_BYTES]:
+        raise values.error(BUFFER_BYTES, f"the minimum is twice {BODY_BYTES}: {2 * values[BODY_BYTES]}")
+    for role in (PRODUCER, CONSUMER):
+        # A caller's login replaces that of all clients, so one kind of client must not have another.
+        if name := next(filter(concerns_security, values[role]), None):
+            raise SettingError(f"{role.prefix}{name}", f"all clients of the proxy log in alike: set client.{name}")
+    clients = {"client.id": "ottla-rest", **shared, **values[CLIENT]}
+    client_options("consumer", applicable(clients, "consumer") | values[CONSUMER], "java")
+    return RestSettings(
+        values=values,
+        clients=clients,
+        producer=_producer_settings(clients, values[PRODUCER]),
+        security=security,
+        warnings=tuple(values.warnings),
+    )
+
+
+def _is_client_setting(key: str) -> bool:
+    is_own = SETTINGS.find(key) is not None and not key.startswith("client.")
+    return not is_own and (key in CLIENT_SETTINGS or key.startswith(REGISTRY_PREFIXES))
+
+
+def _producer_settings(clients: Mapping[str, Any], own: Mapping[str, Any]) -> dict[str, Any]:
+    given = applicable(clients, "producer") | dict(own)
+    defaults = PRODUCER_DEFAULTS | ({} if PRODUCER_TIMEOUTS.keys() & given else PRODUCER_TIMEOUTS)
+    options = client_options("producer", defaults | given, "java")
+    is_idempotent = options.get("idempotent", True) and options.get("max_in_flight", 1) <= 5
+    if not is_idempotent or options.get("acks", "all") not in ("all", -1) or options.get("transactional_id"):
+        raise SettingError(
+            PRODUCER.name,
+            "a response means that the records are stored, once: the producers need acks=all, idempotence, retries, "
+            "at most five requests in flight, and no transactional.id",
+        )
+    return {key: value for key, value in defaults.items() if key not in given} | dict(own)
