@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Final
 
 _MODULES: Final = {
     "ottla.client._admin.groups": ("group_operations",),
+    "ottla.client._admin.routing": ("only",),
     "ottla.client._admin.security": ("Operation", "ResourceType", "ScramMechanism"),
     "ottla.client._cluster.cluster": ("Cluster",),
     "ottla.client._cluster.meter": ("metered",),
@@ -48,6 +49,7 @@ _MODULES: Final = {
     "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot", "share_group_snapshot"),
     "ottla.client._probe.timestamps": ("Position",),
     "ottla.client._producer.partitioner": ("PartitionerName", "partition_function", "partitions_for_keys"),
+    "ottla.client._producer.record_lists": ("Outcome", "UnknownPartitionError", "send_list"),
     "ottla.client._security.oidc": ("ClientCredentials",),
     "ottla.client._security.sasl": ("Credentials", "Sasl"),
     "ottla.client._share.failures": ("DependencyError", "NotAJob", "TypeMismatch", "may_be_from_dependency"),
@@ -58,6 +60,7 @@ _MODULE_OF: Final = {name: module for module, names in _MODULES.items() for name
 
 if TYPE_CHECKING:
     from ottla.client._admin.groups import group_operations
+    from ottla.client._admin.routing import only
     from ottla.client._admin.security import Operation, ResourceType, ScramMechanism
     from ottla.client._cluster.cluster import Cluster
     from ottla.client._cluster.meter import metered
@@ -93,6 +96,7 @@ if TYPE_CHECKING:
     from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot, share_group_snapshot
     from ottla.client._probe.timestamps import Position
     from ottla.client._producer.partitioner import PartitionerName, partition_function, partitions_for_keys
+    from ottla.client._producer.record_lists import Outcome, UnknownPartitionError, send_list
     from ottla.client._security.oidc import ClientCredentials
     from ottla.client._security.sasl import Credentials, Sasl
     from ottla.client._share.failures import DependencyError, NotAJob, TypeMismatch, may_be_from_dependency

@@ -88,6 +88,8 @@ SQL_PREFIX: Final = "ksql."
 """Of the settings that `ottla start` passes to its SQL server."""
 CONNECT_PREFIX: Final = "connect."
 """Of the settings that `ottla start` passes to its Connect worker, without this prefix."""
+REST_PREFIX: Final = "ottla.rest."
+"""Of the settings that `ottla start` passes to its REST proxy, without this prefix."""
 SERVICES_CLIENT_PREFIX: Final = "ottla.services.client."
 """Of the settings that `ottla start` passes to the Kafka clients of its services, without this prefix."""
 SERVICES_USER: Final = f"{SERVICES_CLIENT_PREFIX}sasl.username"
@@ -104,6 +106,7 @@ _PLUGIN_PREFIXES: Final = (
     SERVICES_CLIENT_PREFIX,
     SQL_PREFIX,
     CONNECT_PREFIX,
+    REST_PREFIX,
 )
 
 

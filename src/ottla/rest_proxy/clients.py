@@ -43,6 +43,7 @@ class Clients:
         self.decoder = Decoder(self.registry, self.in_thread)
         self._producer: Producer | None = None
         self._starting_producer = asyncio.Lock()
+        self._cluster_id: str | None = None
         self._requests = 0
         self._is_unused = asyncio.Event()
 
@@ -79,6 +80,11 @@ class Clients:
             message = "this format needs a schema registry: start the REST proxy with schema.registry.url"
             raise HttpError(422, message, Code.SCHEMA_REGISTRY_ERROR.value)
         return self._registry
+
+    async def cluster_id(self) -> str:
+        if self._cluster_id is None:
+            self._cluster_id = (await self.admin.describe_cluster()).cluster_id
+        return self._cluster_id
 
     async def producer(self) -> Producer:
         """Return the shared producer, which starts with its first use."""

@@ -14,6 +14,7 @@ from starlette.responses import Response
 from ottla.client import AuthenticationError, AuthorizationError, ConflictError, ErrorCode, KafkaError
 from ottla.formats.contracts.errors import UnsupportedRuleError
 from ottla.formats.registry_client import RegistryClientError
+from ottla.operations.errors import OperationError
 from ottla.services.http import HttpError, json_response
 
 
@@ -26,6 +27,7 @@ class Code(IntEnum):
     TOPIC_NOT_FOUND = 40401
     PARTITION_NOT_FOUND = 40402
     CONSUMER_NOT_FOUND = 40403
+    UNKNOWN_TOPIC = 40403  # noqa: PIE796 - its meaning in the v3 API
     CONSUMER_FORMAT_MISMATCH = 40601
     SCHEMA_REGISTRY_ERROR = 40801
     CONSUMER_ALREADY_SUBSCRIBED = 40901
@@ -72,6 +74,8 @@ def http_errors() -> Iterator[None]:
         raise kafka_error(error) from None
     except RegistryClientError as error:
         raise registry_error(error) from None
+    except OperationError as error:
+        raise HttpError(400, str(error) if error.fix is None else f"{error}; {error.fix}") from None
 
 
 def kafka_error(error: KafkaError) -> HttpError:

@@ -8,6 +8,7 @@ from ottla.rest_proxy.clients import Clients
 from ottla.rest_proxy.errors import write_error
 from ottla.rest_proxy.routes.endpoint import Proxy
 from ottla.rest_proxy.routes.openapi import openapi_route
+from ottla.rest_proxy.routes.produce import STREAMING_PATHS
 from ottla.rest_proxy.routes.table import ENDPOINTS
 from ottla.rest_proxy.settings import BODY_BYTES, BUFFER_BYTES, rest_settings
 from ottla.runtime.metrics import Exposition
@@ -36,6 +37,7 @@ class RestProxy:
             [*(endpoint.route(proxy) for endpoint in self.endpoints), openapi_route(self.endpoints)],
             write_error,
             limits=HttpLimits(body_bytes_max=settings.values[BODY_BYTES]),
+            streaming_paths=STREAMING_PATHS,
             metrics=self.metrics,
             authenticator=self._authenticator,
         )

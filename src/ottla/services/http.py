@@ -6,7 +6,8 @@ A service gives its routes and how it writes an error; ``application`` adds the 
 slashes are ignored, as in the Java services.
 """
 
-from collections.abc import Awaitable, Callable, Collection, Sequence
+import re
+from collections.abc import Awaitable, Callable, Sequence
 from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote
 
@@ -52,7 +53,7 @@ def application(
     *,
     limits: HttpLimits | None = None,
     not_ready: Callable[[], str | None] = lambda: None,
-    streaming_paths: Collection[str] = (),
+    streaming_paths: re.Pattern[str] | None = None,
     metrics: ServiceMetrics | None = None,
     authenticator: "Authenticator | None" = None,
 ) -> ASGIApp:
@@ -151,7 +152,7 @@ class _Front:
         app: ASGIApp,
         write_error: WriteError,
         limits: HttpLimits,
-        streaming_paths: Collection[str],
+        streaming_paths: re.Pattern[str] | None,
         authenticator: "Authenticator | None",
     ) -> None:
         self._authenticator = authenticator
@@ -175,7 +176,8 @@ class _Front:
             answer = self._write_error(413, None, self._too_large())
             await answer(scope, receive, send)
             return
-        await self._app(scope, receive if scope["path"] in self._streaming_paths else self._limited(receive), send)
+        is_stream = self._streaming_paths is not None and self._streaming_paths.fullmatch(scope["path"])
+        await self._app(scope, receive if is_stream else self._limited(receive), send)
 
     def _limited(self, receive: Receive) -> Callable[[], Awaitable[Message]]:
         received = 0

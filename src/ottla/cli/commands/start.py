@@ -84,8 +84,8 @@ class Start(NamedTuple):
     metavar="NAME[:PORT],...",
     envvar="OTTLA_SERVICES",
     show_envvar=True,
-    help="Services to run with the broker: registry, connect, sql, console, all or none.  [default: all on port "
-    "9092, otherwise none]",
+    help="Services to run with the broker: registry, connect, sql, console, rest, all or none.  [default: all on "
+    "port 9092, otherwise none]",
 )
 @click.option(
     "--brokers",

@@ -26,7 +26,7 @@ from ottla.cli.launch.services_process import (
     url_of,
 )
 from ottla.cli.output.printing import say
-from ottla.config.definitions import CONNECT_PREFIX, SCHEMA_REGISTRY_URL, SERVICES_CLIENT_PREFIX, SQL_PREFIX
+from ottla.config.definitions import CONNECT_PREFIX, REST_PREFIX, SCHEMA_REGISTRY_URL, SERVICES_CLIENT_PREFIX, SQL_PREFIX
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.runtime.logging import get_logger, log_level
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules
@@ -80,6 +80,7 @@ def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesP
     own_settings = {"sql": _sql_settings(config, ports), "connect": _connect_settings(config, ports)}
     if console := _prefixed(config, CONSOLE_PREFIX, "console", ports):
         own_settings["console"] = console
+    own_settings["rest"] = _rest_settings(config, ports)
     has_settings = any(is_security_setting(key) or key.startswith(SERVICES_CLIENT_PREFIX) for key in given)
     if has_settings or config.broker_listeners[0].protocol != "PLAINTEXT":
         _secure(config, settings, own_settings)
@@ -105,6 +106,8 @@ def _secure(config: "BrokerConfig", settings: dict[str, str], own_settings: dict
         has_login = any(".auth." in key for key in sql)
         own_settings["sql"] = registry | ({} if has_login else registry_login(settings)) | sql
     own_settings["console"] = registry | own_settings.get("console", {})
+    if REGISTRY_URL not in own_settings["rest"]:
+        own_settings["rest"] = registry | own_settings["rest"]
 
 
 def _prefixed(config: "BrokerConfig", prefix: str, service: str, ports: Mapping[str, int]) -> dict[str, str]:
@@ -138,6 +141,19 @@ def _check_connect_settings(own: Mapping[str, str], shared: Mapping[str, str]) -
     # The broker's address is not known before it listens.
     for warning in worker_settings({"bootstrap.servers": "localhost:9092", **inherited, **own}).warnings:
         log.warning("Connect setting", reason=warning)
+
+
+def _rest_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str, str]:
+    prefixed = _prefixed(config, REST_PREFIX, "rest", ports)
+    given = {key.removeprefix(REST_PREFIX): value for key, value in prefixed.items()}
+    if "listeners" in given:
+        raise ValueError(f"{REST_PREFIX}listeners: use --services rest:PORT and {SERVICES_HOST}")
+    if given:
+        from ottla.rest_proxy.settings import rest_settings
+
+        for warning in rest_settings({"bootstrap.servers": "localhost:9092", **given}).warnings:
+            log.warning("REST proxy setting", reason=warning)
+    return given
 
 
 def _sql_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str, str]:

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from ottla.cli.launch.embedded_services import ServicesPlan
     from ottla.config.broker import BrokerConfig
 
-SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.", "ksql.", "connect.")
+SERVICE_SETTINGS: Final = ("ottla.services.", "ottla.connect.", "ottla.rest.", "ksql.", "connect.")
 OFF_ON_OTHER_PORTS: Final = f"services are off on ports other than {DEFAULT_PORT} unless --services is given"
 OFF_FOR_DESCRIBED_NODES: Final = "services are off if variables describe the node, unless OTTLA_SERVICES is set"
 """Such a compose file may have its own Connect or ksqlDB, whose work the services here would run a second time."""

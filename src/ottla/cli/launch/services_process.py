@@ -35,6 +35,8 @@ REGISTRY_URL: Final = "schema.registry.url"
 SQL_LISTENER: Final = "ksql.advertised.listener"
 REGISTRY_USERS: Final = ("sql", "console", "rest")
 """The services that read values themselves; the clients of the others do not know the registry's settings."""
+USER_ACTORS: Final = ("console", "rest")
+"""The services that work with the credentials of their callers, so that the brokers apply ACLs and quotas."""
 POOL_USERS: Final = ("sql", "connect")
 """The services that run jobs: their classes also take the worker pool."""
 
@@ -155,8 +157,7 @@ def make_service(
     elif name == "sql":
         config = {SQL_LISTENER: url_of(listening, split_security(config)[0].scheme), **config}
     make = getattr(import_module(known.module), known.name)
-    # The console and the REST proxy work with the credentials of their users, so the brokers apply their quotas.
-    further: dict[str, object] = {} if name in ("console", "rest") else {"quotas": quotas}
+    further: dict[str, object] = {} if name in USER_ACTORS else {"quotas": quotas}
     if name == "console":
         further["neighbours"] = neighbours
     if name in POOL_USERS:

@@ -15,6 +15,7 @@ from ottla.cli.launch.services_process import (
     REGISTRY_USERS,
     SERVICES,
     SQL_LISTENER,
+    USER_ACTORS,
     exposure_warning,
     listen_failure,
     open_socket,
@@ -58,12 +59,12 @@ def start_command(
         connection: Connection,
         properties: str | None = None,
     ) -> None:
-        from ottla.cli.launch.lent_login import with_console_login
+        from ottla.cli.launch.lent_login import with_required_login
 
         try:
             config = with_https_settings(service_settings(name, properties, assignments))
-            if name == "console" and uses_current_login(name, properties, assignments):
-                config = with_console_login(config)
+            if name in USER_ACTORS and uses_current_login(name, properties, assignments):
+                config = with_required_login(name, config)
             clients = _check_settings(name, config)
             listener_host, listener_port = listener_of(name, config.get("listeners", ""))
         except ValueError as error:

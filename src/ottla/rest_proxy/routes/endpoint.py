@@ -94,7 +94,7 @@ class Call(Struct, frozen=True, kw_only=True):
 
 
 class Endpoint(Struct, frozen=True):
-    """One method of one path. The handler returns a ``Response``, a value to send as JSON, or None for status 204.
+    """One method of one path. The handler returns a ``Response``, a value to send as JSON, or None for no body.
 
     Every user may call it: the handler works with that user's clients, so Kafka decides.
     """
@@ -104,7 +104,7 @@ class Endpoint(Struct, frozen=True):
     handler: Callable[[Call], Awaitable[Any]]
     summary: str
     response: Any = None
-    """The type of the response's body, for the description; None if it has none."""
+    """The type of the response's body for the description, or a dictionary of them by media type; None without one."""
     body: Any = None
     """The type of the request's body, or a dictionary of them by media type."""
     query: type[Struct] | None = None
@@ -115,9 +115,14 @@ class Endpoint(Struct, frozen=True):
     """The media types of the response. Unless ``negotiates`` is false, ``Accept`` must allow one of them."""
     negotiates: bool = True
     status: int = 200
-    """Of a response with a body."""
+    """Of a success. Without a body, 200 is 204."""
     is_change: bool = True
     """False for a method other than GET that the audit log leaves out, as it does Kafka's Produce and OffsetCommit."""
+
+    @property
+    def success(self) -> int:
+        """The status of a response without a body."""
+        return 204 if self.status == 200 else self.status
 
     def route(self, proxy: Proxy) -> HttpRoute:
         async def respond(request: Request) -> Response:
@@ -131,7 +136,7 @@ class Endpoint(Struct, frozen=True):
                     call = Call(request=request, caller=caller, clients=clients, lease=lease, proxy=proxy)
                     result = await self.handler(call)
             if result is None:
-                return Response(status_code=204)
+                return Response(status_code=self.success)
             if isinstance(result, Response):
                 return result
             return json_response(result, status=self.status, media_type=media_type)

@@ -48,7 +48,13 @@ def describe(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
 
 
 def _types(endpoint: Endpoint) -> Iterable[Any]:
-    return (kind for kind in (endpoint.response, endpoint.query, *_bodies(endpoint).values()) if kind is not None)
+    return (kind for kind in (*_responses(endpoint).values(), endpoint.query, *_bodies(endpoint).values()) if kind is not None)
+
+
+def _responses(endpoint: Endpoint) -> Mapping[str, Any]:
+    if isinstance(endpoint.response, dict):
+        return endpoint.response
+    return {} if endpoint.response is None else dict.fromkeys(endpoint.produces, endpoint.response)
 
 
 def _bodies(endpoint: Endpoint) -> Mapping[str, Any]:
@@ -68,9 +74,9 @@ def _operation(endpoint: Endpoint, schemas: Mapping[Any, Any], components: Mappi
             parameters.append(_parameter(name, "query", schema, required=name in query["required"]))
     for name, description in endpoint.headers.items():
         parameters.append(_parameter(name, "header", {"type": "string", "description": description}, required=False))
-    responses: dict[str, Any] = {"204": {"description": "Done."}}
+    responses: dict[str, Any] = {str(endpoint.success): {"description": "Done."}}
     if endpoint.response is not None:
-        content = {media_type: {"schema": schemas[endpoint.response]} for media_type in endpoint.produces}
+        content = {name: {"schema": schemas[kind]} for name, kind in _responses(endpoint).items()}
         responses = {str(endpoint.status): {"description": "Done.", "content": content}}
     responses["default"] = {"description": "An error.", "content": {JSON: {"schema": schemas[ErrorBody]}}}
     operation: dict[str, Any] = {"summary": endpoint.summary, "parameters": parameters, "responses": responses}

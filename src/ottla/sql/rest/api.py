@@ -1,5 +1,6 @@
 """ksqlDB's REST API over the engine: the table of its routes, and the form of its errors."""
 
+import re
 from collections.abc import Awaitable, Callable
 from functools import partial
 from typing import Final
@@ -52,7 +53,7 @@ def sql_application(
         routes,
         write_error,
         not_ready=engine.not_ready,
-        streaming_paths=(INSERTS_PATH,),
+        streaming_paths=re.compile(INSERTS_PATH),
         metrics=metrics,
         authenticator=authenticator,
     )
