@@ -70,6 +70,7 @@ SERVICES = {
     "connect": "ottla.connect.service.Connect",
     "console": "ottla.console.service.Console",
     "registry": "ottla.registry.service.Registry",
+    "rest": "ottla.rest_proxy.service.RestProxy",
     "sql": "ottla.sql.service.Sql",
 }
 PROTOCOL_METHODS = frozenset(

@@ -25,7 +25,7 @@ from pathlib import Path
 
 SOURCE = "src/ottla/"
 PROJECT = "pyproject.toml"
-SERVICES = ("registry", "connect", "sql", "console")
+SERVICES = ("registry", "connect", "sql", "console", "rest_proxy")
 PLATFORM = ("cli", "backup", *SERVICES, "streams", "monitoring", "analytics", "services", "formats", "operations")
 """The packages above the client. A change to one of them needs only some suites."""
 CORE = (
@@ -48,6 +48,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/unit/operations/*": ("operations",),
     "tests/unit/operations/test_message_catalog.py": PLATFORM,
     "tests/unit/registry/*": ("registry",),
+    "tests/unit/rest_proxy/*": ("rest_proxy",),
     "tests/unit/services/*": ("cli", *SERVICES),
     "tests/unit/sql/*": ("sql", "registry"),
     "tests/unit/streams/*": ("streams",),
@@ -113,6 +114,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_registr*.py": ("cli", "registry"),
     "tests/platform/test_registry_access.py": SERVICES,
     "tests/platform/test_released_state*.py": PLATFORM,
+    "tests/platform/test_rest_*.py": ("cli", "registry", "rest_proxy"),
     "tests/platform/test_keys_of_sql.py": (*PLATFORM, "analytics"),
     "tests/platform/test_round_trips.py": (*PLATFORM, "analytics"),
     "tests/platform/test_schema_readers.py": PLATFORM,

@@ -5,7 +5,7 @@ Other blocks, such as ``sh``, are for readers. The address in the pages is that 
 
 A page that needs more than a broker says so in a comment, such as ``<!-- test: registry sql -->``:
 
-- ``registry``, ``connect``, ``sql``, ``console``: that service.
+- ``registry``, ``connect``, ``sql``, ``console``, ``rest``: that service.
 - ``ottla``: `ottla start` with all services, because the page does not work on Apache Kafka.
 - ``nodes``: nothing, because the page starts its own nodes. `test_cluster_page` runs it.
 - the path of a test module: that module provides what the page needs, and runs it.
@@ -38,8 +38,8 @@ MANUAL = [
     DOCS / "upgrading.md",
 ]
 WORDS_BEFORE_EXAMPLE_MAX = 150
-SERVICES = frozenset({"registry", "connect", "sql", "console"})
-PORTS = {"bootstrap": 9092, "registry": 8081, "connect": 8083, "sql": 8088, "console": 8080, "query": 5433}
+SERVICES = frozenset({"registry", "connect", "sql", "console", "rest"})
+PORTS = {"bootstrap": 9092, "registry": 8081, "rest": 8082, "connect": 8083, "sql": 8088, "console": 8080, "query": 5433}
 """The default ports, as the pages write them, by the names in the `ready` lines."""
 NEEDS = re.compile(r"^<!-- test: (.+) -->$", re.MULTILINE)
 BLOCK = re.compile(r"^```(\w+)(?: title=\"([\w.-]+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)

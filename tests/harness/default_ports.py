@@ -18,6 +18,7 @@ PORTS = {
     9093: "the controller",
     8080: "the console",
     8081: "the registry",
+    8082: "the REST proxy",
     8083: "Connect",
     8088: "SQL",
 }

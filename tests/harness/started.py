@@ -12,7 +12,7 @@ from urllib.request import Request, urlopen
 from harness.clusters import ottla_command
 from harness.processes import end, first_line, spawn
 
-NAMES = ("bootstrap", "registry", "connect", "sql", "console")
+NAMES = ("bootstrap", "registry", "connect", "sql", "console", "rest")
 
 
 @contextmanager

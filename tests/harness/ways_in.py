@@ -13,6 +13,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, redirect_stderr
 from dataclasses import dataclass, field
+from datetime import UTC, datetime
 from enum import Flag, auto
 from functools import partial
 from pathlib import Path
@@ -154,6 +155,20 @@ def console(platform: Platform, topic: str, record: Record) -> str | None:
     }
     body = {"records": [sent], "value_format": "base64"}
     reply = platform.ann.ask(platform.urls["console"], f"/api/v1/topics/{topic}/records", body)
+    return None if reply.status == 200 else reply.text
+
+
+@at_once
+def rest_v3(platform: Platform, topic: str, record: Record) -> str | None:
+    (cluster,) = platform.ann.ask(platform.urls["rest"], "/v3/clusters").json["data"]
+    body = {
+        "key": record.key and {"type": "BINARY", "data": _base64(record.key)},
+        "value": {"type": "BINARY", "data": _base64(record.value)},
+        "headers": [{"name": name, "value": _base64(content)} for name, content in record.headers.items()],
+        "timestamp": datetime.fromtimestamp(record.timestamp_ms // 1000, UTC).isoformat(),
+    }
+    path = f"/v3/clusters/{cluster['cluster_id']}/topics/{topic}/records"
+    reply = platform.ann.ask(platform.urls["rest"], path, body)
     return None if reply.status == 200 else reply.text
 
 
@@ -332,6 +347,7 @@ WAYS: Mapping[str, Way] = {
     "produce_command": Way(produce_command, Choice.ALL, ("cli/commands/produce.py", "cli/connection.py")),
     "query_command": Way(query_command, Choice.NONE, ("analytics/writing/writer.py",)),
     "console": Way(console, Choice.ALL, ("console/backends.py", "console/routes/records.py")),
+    "rest": Way(rest_v3, Choice.ALL, ("rest_proxy/clients.py", "rest_proxy/produce/sending.py")),
     "share_dead_letter": Way(
         share_dead_letter,
         Choice.VALUE,

@@ -7,7 +7,10 @@ from pathlib import Path
 
 from harness.clusters import ottla_command
 from harness.processes import descendants, end, first_line, is_running, spawn, wait_until
-from harness.started import NAMES, ask
+from harness.started import ask
+
+
+READY = ("bootstrap", "registry", "connect", "sql", "console", "database")
 
 
 def orders_in(database: str) -> int:
@@ -20,8 +23,8 @@ def test_orders_flow_into_the_database_until_the_demo_is_stopped(tmp_path: Path)
     temporary.mkdir()
     process = spawn([*ottla_command(), "demo", "--port", "0"], stderr=log, env={"TMPDIR": str(temporary)})
     try:
-        ready = dict(first_line(process, seconds=100).removeprefix("ready ").split("=", 1) for _ in (*NAMES, 0))
-        assert tuple(ready) == (*NAMES, "database")
+        ready = dict(first_line(process, seconds=100).removeprefix("ready ").split("=", 1) for _ in READY)
+        assert tuple(ready) == READY
         overview = ask(f"{ready['console']}/api/v1/overview")
         assert min(len(overview[chart]["values"]) for chart in ("rate", "lag", "size")) > 1, "the first page is empty"
         assert max(overview["rate"]["values"]) > 0

@@ -38,6 +38,7 @@ def ask(url: str) -> tuple[int, str, Any]:
         ("connect", "application/json", "message", {"error_code": 503}),
         ("sql", "application/vnd.ksql.v1+json", "message", {"@type": "generic_error", "error_code": 50300}),
         ("console", "application/json", "error", {"code": 503}),
+        ("rest", "application/json", "message", {"error_code": 503}),
     ],
 )
 def test_clients_of_each_api_can_read_why_it_does_not_start(

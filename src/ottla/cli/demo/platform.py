@@ -17,6 +17,7 @@ from ottla.runtime.children import module_command
 
 STOP_SECONDS: Final = 30.0
 FREE_PORTS: Final = "run `ottla demo --port 0`, which takes free ports."
+NEEDED: Final = {name: SERVICES[name] for name in ("registry", "connect", "sql", "console")}
 
 
 class Platform(NamedTuple):
@@ -27,7 +28,7 @@ class Platform(NamedTuple):
 
 @contextmanager
 def running_platform(port: int | None, directory: Path) -> Iterator[Platform]:
-    """Run a broker with all services during a block, and print its ``ready`` lines. Raises ``Failure``.
+    """Run a broker with its services during a block, and print its ``ready`` lines. Raises ``Failure``.
 
     Without a ``port`` it takes the usual ports if they are all free, and else free ones.
     """
@@ -35,7 +36,8 @@ def running_platform(port: int | None, directory: Path) -> Iterator[Platform]:
         port = _choose_port()
     elif port == DEFAULT_PORT:
         _check_service_ports()
-    options = ("--port", str(port), "--data", str(directory / "data"), "--services", "all", "--ends-with-stdin")
+    services = ",".join(NEEDED)
+    options = ("--port", str(port), "--data", str(directory / "data"), "--services", services, "--ends-with-stdin")
     # The data is deleted at the end, so no flush has to wait for the disk, and one worker is enough for an order a
     # second.
     settings = ("-c", "ottla.flush=never", "-c", "ottla.services.worker.processes=1")
@@ -54,7 +56,7 @@ def running_platform(port: int | None, directory: Path) -> Iterator[Platform]:
 
 
 def _choose_port() -> int:
-    for port in (DEFAULT_PORT, *(service.port for service in SERVICES.values())):
+    for port in (DEFAULT_PORT, *(service.port for service in NEEDED.values())):
         try:
             open_socket(DEFAULT_HOST, port).close()
         except OSError:
@@ -65,7 +67,7 @@ def _choose_port() -> int:
 
 def _check_service_ports() -> None:
     """`ottla start` goes on without a service whose port is taken, but the demo needs them all."""
-    for name, service in SERVICES.items():
+    for name, service in NEEDED.items():
         try:
             open_socket(DEFAULT_HOST, service.port).close()
         except OSError as error:
@@ -80,7 +82,7 @@ def _addresses(process: "subprocess.Popen[str]") -> dict[str, str]:
         click.echo(line, nl=False)
         name, _, address = line.strip().removeprefix("ready ").partition("=")
         addresses[name] = address
-        if addresses.keys() >= SERVICES.keys():
+        if addresses.keys() >= NEEDED.keys():
             return addresses
     raise Failure("the demo's broker did not start", FREE_PORTS)
 

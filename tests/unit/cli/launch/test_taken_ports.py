@@ -23,8 +23,9 @@ def with_port_taken(taken: int | None, number: int = errno.EADDRINUSE):
 @pytest.mark.parametrize(
     ("taken", "number", "fix"),
     [
-        (8080, errno.EADDRINUSE, "`--services registry,connect,sql,console:0`"),
-        (8081, errno.EADDRINUSE, "`--services registry:0,connect,sql,console`"),
+        (8080, errno.EADDRINUSE, "`--services registry,connect,sql,console:0,rest`"),
+        (8081, errno.EADDRINUSE, "`--services registry:0,connect,sql,console,rest`"),
+        (8082, errno.EADDRINUSE, "`--services registry,connect,sql,console,rest:0`"),
         (8088, errno.EADDRNOTAVAIL, "set ottla.services.host to an address of this machine"),
     ],
 )
@@ -33,11 +34,11 @@ def test_a_disabled_service_comes_with_a_fix(
 ) -> None:
     monkeypatch.setattr(embedded_services, "open_socket", with_port_taken(taken, number))
     sockets = embedded_services.open_sockets(embedded_services.chosen_services(None, usual_port=True), "127.0.0.1")
-    assert len(sockets) == 3
+    assert len(sockets) == 4
     assert fix in capsys.readouterr().err
 
 
-@pytest.mark.parametrize(("taken", "port"), [(None, 9092), (9092, 0), (8083, 0)])
+@pytest.mark.parametrize(("taken", "port"), [(None, 9092), (9092, 0), (8083, 0), (8082, 9092)])
 def test_the_demo_takes_free_ports_beside_another_process(
     monkeypatch: pytest.MonkeyPatch, taken: int | None, port: int
 ) -> None:

@@ -1,0 +1,48 @@
+"""Avro's JSON encoding in both directions, against bytes that follow from the specification."""
+
+import json
+from typing import Any
+
+import pytest
+
+from ottla.formats.avro_json import to_avro_json
+from ottla.formats.avro_schema import parse_avro
+from ottla.formats.texts import declared_for_json
+
+NAMED = {"type": "record", "name": "a.R", "fields": [{"name": "n", "type": ["int", "long"]}]}
+SUIT = {"type": "enum", "name": "Suit", "symbols": ["A", "B"]}
+
+
+@pytest.mark.parametrize(
+    ("schema", "value", "payload"),
+    [
+        (["null", "string"], None, b"\0"),
+        ([{"type": "map", "values": "string"}, "string"], {"string": "x"}, b"\x02\x02x"),
+        ([{"type": "map", "values": "string"}, "string"], {"map": {"k": "x"}}, b"\0\x02\x02k\x02x\0"),
+        (["null", NAMED], {"a.R": {"n": {"long": 1}}}, b"\x02\x02\x02"),
+        (["string", SUIT], {"Suit": "B"}, b"\x02\x02"),
+        (["string", "bytes"], {"bytes": "AAAA"}, b"\x02\x08AAAA"),
+        ("bytes", "\0\xff", b"\0\xff"),
+        ({"type": "fixed", "name": "F", "size": 2}, "\0\xff", b"\0\xff"),
+        ({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}, "12", b"\x0412"),
+        ({"type": "long", "logicalType": "timestamp-millis"}, 1, b"\x02"),
+        ({"type": "array", "items": "boolean"}, [True, False], b"\x04\x01\0\0"),
+        ("double", "Infinity", b"\0\0\0\0\0\0\xf0\x7f"),
+    ],
+)
+def test_both_directions(schema: Any, value: Any, payload: bytes) -> None:
+    text = json.dumps(schema)
+    assert declared_for_json("AVRO", text, {}, None, standard_avro=True).encode(value) == payload
+    assert json.loads(to_avro_json(parse_avro(text), payload)) == value
+
+
+def test_a_block_with_its_size_is_read() -> None:
+    assert to_avro_json(parse_avro('{"type": "array", "items": "int"}'), b"\x01\x02\x06\0") == b"[3]"
+
+
+@pytest.mark.parametrize(
+    ("schema", "payload"), [({"type": "array", "items": "null"}, b"\xfe\xff\xff\xff\x7f\0"), (SUIT, b"\x01")]
+)
+def test_impossible_counts_and_indexes_are_refused(schema: Any, payload: bytes) -> None:
+    with pytest.raises(ValueError, match=r"more items|not the index"):
+        to_avro_json(parse_avro(json.dumps(schema)), payload)
