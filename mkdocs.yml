@@ -93,6 +93,7 @@ nav:
       - Data contracts: clients/data-contracts.md
       - Schema validation: clients/schema-validation.md
       - Load CSV files: clients/csv.md
+      - Write over HTTP: clients/http.md
       - Event sourcing: clients/event-sourcing.md
       - Erase a person's data: clients/erasure.md
       - Migrate from another client: clients/migrate.md
@@ -204,6 +205,7 @@ nav:
           - Metrics and health checks: reference/metrics.md
           - Test fixtures: reference/testing.md
           - Console: reference/console.md
+          - REST proxy: reference/rest-proxy.md
       - Commands and settings:
           - reference/cli.md
           - reference/configuration.md

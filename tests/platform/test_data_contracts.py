@@ -6,6 +6,7 @@ Covers: formats/contracts/enforcement, formats/contracts/selection, formats/cont
 from __future__ import annotations
 
 import ast
+import asyncio
 import json
 import re
 from collections.abc import Callable, Iterator
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Any
+from unittest.mock import AsyncMock
 
 import msgspec
 import pytest
@@ -42,6 +44,7 @@ from ottla.formats import (
     UnsupportedRuleError,
 )
 from ottla.formats.types.model import DataType, struct_of
+from ottla.rest_proxy.service import RestProxy
 from ottla.services.errors import ErrorClass, classify, is_bad_record
 from ottla.streams import App, Avro, TestDriver
 from ottla.testing import KafkaBroker
@@ -149,6 +152,28 @@ def console(target: Target, amount: int, *, named_by: str | None = None) -> None
         target.send(record.value, record.headers)
 
 
+def rest_proxy(target: Target, amount: int, *, named_by: str | None = None) -> None:
+    """Without ``named_by`` it sends a plain body, and else a request of the v2 API."""
+    body: dict[str, Any] = {"amount": amount}
+    if named_by is not None:
+        schema = SCHEMAS["AVRO"] if named_by == "value_schema" else RegistryClient(target.url).latest(target.subject).id
+        body = {"records": [{"value": body}], named_by: schema}
+    headers = [(b"content-type", b"application/json" if named_by is None else b"application/vnd.kafka.avro.v2+json")]
+    scope = {"type": "http", "method": "POST", "path": f"/topics/{target.topic}", "query_string": b"", "headers": headers}
+    send = AsyncMock()
+
+    async def exchange() -> None:
+        proxy = RestProxy({"bootstrap.servers": target.broker.bootstrap_servers, "schema.registry.url": target.url})
+        await proxy.start()
+        await proxy.app(scope, AsyncMock(return_value={"type": "http.request", "body": json.dumps(body).encode()}), send)
+        await proxy.stop()
+
+    asyncio.run(exchange())
+    start, content = (call.args[0] for call in send.call_args_list)
+    if start["status"] != 200:
+        raise RuntimeError(content["body"].decode())
+
+
 def stream(target: Target, amount: int) -> None:
     app = App("payments", target.broker.bootstrap_servers)
     app.stream("in", value=dict).to(target.topic, value=Avro(registry=target.url, schema=SCHEMAS["AVRO"]))
@@ -240,6 +265,9 @@ WRITERS = {
     "console, latest": Writer(console, "console/records/encoder"),
     "console, id": Writer(partial(console, named_by="id"), "formats/display/editing"),
     "console, GUID": Writer(partial(console, named_by="guid")),
+    "REST proxy, latest": Writer(rest_proxy, "rest_proxy/encoding", classifies=False),
+    "REST proxy, id": Writer(partial(rest_proxy, named_by="value_schema_id"), classifies=False),
+    "REST proxy": Writer(partial(rest_proxy, named_by="value_schema"), registers=True, classifies=False),
     "streams": Writer(stream, "streams/registry_formats", registers=True),
     "streams, unchanged": Writer(stream_copy, registers=True),
     **dict(converter_rows()),

@@ -3,13 +3,12 @@
 from __future__ import annotations
 
 import json
-import re
+import time
 from collections.abc import Iterator
 from typing import NamedTuple
 
 import pytest
 
-from harness.processes import wait_until
 from harness.secured_services import SCHEMA, User
 from harness.started import started
 from ottla.client.sync import Admin
@@ -25,9 +24,9 @@ class Site(NamedTuple):
     ca_file: str
 
 
-def acl(user: str, prefix: str) -> dict[str, str]:
+def acl(user: str, prefix: str, operation: str = "ALL") -> dict[str, str]:
     place = {"resource_type": "TOPIC", "resource_name": prefix, "pattern_type": "PREFIXED"}
-    return {**place, "principal": f"User:{user}", "host": "*", "operation": "ALL", "permission": "ALLOW"}
+    return {**place, "principal": f"User:{user}", "host": "*", "operation": operation, "permission": "ALLOW"}
 
 
 @pytest.fixture(scope="module")
@@ -37,7 +36,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     options = ("--secure", "--services", "registry,rest", "-cottla.rest.request.max.bytes=300000")
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("XDG_CONFIG_HOME", str(home / "config"))
-        with started(home, *options, "-cottla.metrics.listener=127.0.0.1:0", lines=4) as (_, urls):
+        with started(home, *options, lines=3) as (_, urls):
             ca_file, password = str(home / "data/ca.pem"), (home / "data/admin.password").read_text().strip()
             tls = {"bootstrap.servers": urls["bootstrap"], "security.protocol": "SASL_SSL", "ssl.ca.location": ca_file}
             login = {"sasl.mechanism": "PLAIN", "sasl.username": "admin", "sasl.password": password}
@@ -86,19 +85,21 @@ def test_the_registry_sees_the_user_and_no_cache_is_shared(site: Site) -> None:
 
 def test_acls_are_searched_and_deleted_and_apply_to_the_next_request(site: Site) -> None:
     url, acls = site.urls["rest"], f"{site.v3}/acls"
-    assert site.root.ask(url, acls, acl("bob", "shared.")).status == 201
+    site.admin.create_topic("shared.notes")
+    assert site.root.ask(url, acls, acl("bob", "shared.", "WRITE")).status == 201
     assert site.bob.ask(url, "/topics/shared.notes", {"a": 1}).status == 200
     (found,) = site.root.ask(url, f"{acls}?resource_name=shared.").json["data"]
-    assert found.items() >= acl("bob", "shared.").items()
+    assert found.items() >= acl("bob", "shared.", "WRITE").items()
     assert site.root.ask(url, f"{acls}?resource_name=shared.", method="DELETE").status == 400
     assert site.root.ask(url, found["metadata"]["self"].removeprefix(url), method="DELETE").json == {"data": [found]}
     assert site.bob.ask(url, "/topics/shared.notes", {"a": 1}).status == 403
 
 
 def test_a_quota_throttles_its_user(site: Site) -> None:
-    url, body = site.urls["rest"], b'"%b"' % (b"x" * 250_000)
+    url, body = site.urls["rest"], b'"%b"' % (b"x" * 290_000)
     site.admin.alter_quotas({(("user", "ann"),): {"producer_byte_rate": 20_000}})
+    begun = time.monotonic()
     assert site.ann.ask(url, "/topics/ann.large", body).status == 200
-    metrics = f"http://{site.urls['metrics']}" if "//" not in site.urls["metrics"] else site.urls["metrics"]
-    wait_until(lambda: bool(re.search(r'throttle.*"ann"', site.root.ask(metrics, "").text)), seconds=5, what="throttling")
+    assert site.ann.ask(url, "/topics/ann.large", b"1").status == 200
+    assert time.monotonic() - begun > 2
     site.admin.alter_quotas({(("user", "ann"),): {"producer_byte_rate": None}})
