@@ -40,7 +40,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     parser.add_argument("--size", type=int, default=100, help="bytes of a value")
     parser.add_argument("--seconds", type=float, default=10)
     options = parser.parse_args(arguments)
-    print("| format | records/s | median response | proxy's CPU per record | proxy's peak memory |\n|---|---|---|---|---|")
+    print(
+        "| format | records/s | median response | proxy's CPU per record | proxy's peak memory |\n|---|---|---|---|---|"
+    )
     with tempfile.TemporaryDirectory(prefix="ottla-rest-") as scratch:
         node = make_node(options.cluster, Path(scratch) / "node")
         node.start()
@@ -60,7 +62,9 @@ def _measure(url: str, pid: int, admin: Admin, embedded: str, options: argparse.
     warm_up = _send(url, embedded, body, time.perf_counter() + options.seconds / 10)
     used, started = _cpu_seconds(pid), time.perf_counter()
     with ThreadPoolExecutor(options.connections) as threads:
-        runs = [threads.submit(_send, url, embedded, body, started + options.seconds) for _ in range(options.connections)]
+        runs = [
+            threads.submit(_send, url, embedded, body, started + options.seconds) for _ in range(options.connections)
+        ]
         times = [seconds for run in runs for seconds in run.result()]
     elapsed, used = time.perf_counter() - started, _cpu_seconds(pid) - used
     records = len(times) * options.batch

@@ -39,7 +39,15 @@ MANUAL = [
 ]
 WORDS_BEFORE_EXAMPLE_MAX = 150
 SERVICES = frozenset({"registry", "connect", "sql", "console", "rest"})
-PORTS = {"bootstrap": 9092, "registry": 8081, "rest": 8082, "connect": 8083, "sql": 8088, "console": 8080, "query": 5433}
+PORTS = {
+    "bootstrap": 9092,
+    "registry": 8081,
+    "rest": 8082,
+    "connect": 8083,
+    "sql": 8088,
+    "console": 8080,
+    "query": 5433,
+}
 """The default ports, as the pages write them, by the names in the `ready` lines."""
 NEEDS = re.compile(r"^<!-- test: (.+) -->$", re.MULTILINE)
 BLOCK = re.compile(r"^```(\w+)(?: title=\"([\w.-]+)\")?\n(.*?)^```$", re.MULTILINE | re.DOTALL)

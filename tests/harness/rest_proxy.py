@@ -39,7 +39,9 @@ def request(url: str, body: Any = None, content_type: str = "application/json", 
     data = body if body is None or isinstance(body, bytes) else json.dumps(body).encode()
     connection = HTTPConnection(address, timeout=100)
     try:
-        connection.request(method or ("GET" if body is None else "POST"), f"/{path}", data, {"Content-Type": content_type})
+        connection.request(
+            method or ("GET" if body is None else "POST"), f"/{path}", data, {"Content-Type": content_type}
+        )
         response = connection.getresponse()
         return Answer(response.status, response.read())
     finally:

@@ -159,13 +159,21 @@ def rest_proxy(target: Target, amount: int, *, named_by: str | None = None) -> N
         schema = SCHEMAS["AVRO"] if named_by == "value_schema" else RegistryClient(target.url).latest(target.subject).id
         body = {"records": [{"value": body}], named_by: schema}
     headers = [(b"content-type", b"application/json" if named_by is None else b"application/vnd.kafka.avro.v2+json")]
-    scope = {"type": "http", "method": "POST", "path": f"/topics/{target.topic}", "query_string": b"", "headers": headers}
+    scope = {
+        "type": "http",
+        "method": "POST",
+        "path": f"/topics/{target.topic}",
+        "query_string": b"",
+        "headers": headers,
+    }
     send = AsyncMock()
 
     async def exchange() -> None:
         proxy = RestProxy({"bootstrap.servers": target.broker.bootstrap_servers, "schema.registry.url": target.url})
         await proxy.start()
-        await proxy.app(scope, AsyncMock(return_value={"type": "http.request", "body": json.dumps(body).encode()}), send)
+        await proxy.app(
+            scope, AsyncMock(return_value={"type": "http.request", "body": json.dumps(body).encode()}), send
+        )
         await proxy.stop()
 
     asyncio.run(exchange())

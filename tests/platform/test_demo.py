@@ -9,7 +9,6 @@ from harness.clusters import ottla_command
 from harness.processes import descendants, end, first_line, is_running, spawn, wait_until
 from harness.started import ask
 
-
 READY = ("bootstrap", "registry", "connect", "sql", "console", "database")
 
 

@@ -60,7 +60,9 @@ def test_v2_views(url: str, topic: str, cluster: clusters.Cluster) -> None:
     described = get(f"{url}/topics/{topic}")
     assert topic in get(f"{url}/topics")
     assert (described["name"], described["configs"]["retention.ms"]) == (topic, "3600000")
-    assert described["partitions"] == get(f"{url}/topics/{topic}/partitions") == [partition | {"partition": 0}, partition]
+    assert (
+        described["partitions"] == get(f"{url}/topics/{topic}/partitions") == [partition | {"partition": 0}, partition]
+    )
     assert get(f"{url}/topics/{topic}/partitions/1") == partition
     assert get(f"{url}/topics/{topic}/partitions/1/offsets") == {"beginning_offset": 0, "end_offset": 1}
     assert request(f"{url}/topics/{topic}/partitions/2").error.startswith("404 40402")
@@ -120,8 +122,7 @@ def test_groups_lag_and_links(
     assert (summary["total_lag"], summary["max_lag_partition_id"], summary["max_lag_consumer"]) == (3, 1, None)
     assert request(f"{v3}/consumer-groups/{topic}").status == 404
     config = {"bootstrap.servers": cluster.bootstrap, "group.id": name, "client.id": "reader"}
-    with Consumer.from_config({**config, "enable.auto.commit": False}) as consumer:
-        consumer.subscribe([topic])
+    with Consumer.from_config({**config, "enable.auto.commit": False}, topics=[topic]) as consumer:
         wait_until(lambda: bool(consumer.poll(1)), seconds=60, what="a record")
         lags = get(f"{group['metadata']['self']}/lags")["data"]
         assert [(lag["lag"], lag["client_id"]) for lag in lags] == [(0, "reader"), (3, "reader")]

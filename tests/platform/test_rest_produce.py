@@ -113,13 +113,20 @@ def test_the_url_of_a_webhook_chooses_key_and_headers(proxy: Proxy) -> None:
     messages = stored(proxy.bootstrap, topic)
     assert [message.key() for message in messages[:3]] == [b"a/b", b"o-1", b"12345678901234567890"]
     assert messages[3].key() == "päid".encode()
-    assert [message.headers() for message in messages[2:]] == [None, [("X-Event", "päid".encode()), ("X-Event", b"again")]]
+    assert [message.headers() for message in messages[2:]] == [
+        None,
+        [("X-Event", "päid".encode()), ("X-Event", b"again")],
+    ]
 
 
 def test_what_was_hardly_meant_is_refused_and_the_advice_works(proxy: Proxy) -> None:
     topic = proxy.topic()
     url, envelope = f"{proxy.url}/topics/{topic}", '{"records": [{"value": 1}]}'
-    for body, status, advice in ((envelope, 415, "format=json"), ("{a:1}", 400, "format=binary"), ("", 400, "format=binary")):
+    for body, status, advice in (
+        (envelope, 415, "format=json"),
+        ("{a:1}", 400, "format=binary"),
+        ("", 400, "format=binary"),
+    ):
         refusal = curl(url, "-d", body)
         assert (refusal.status, advice in refusal.error) == (status, True)
         assert curl(f"{url}?{advice}", "-d", body).status == 200
@@ -179,7 +186,9 @@ def test_v2_binary_and_json(proxy: Proxy) -> None:
     offsets = [{"partition": 1, "offset": offset, "error_code": None, "error": None} for offset in (0, 1)]
     assert (answer.status, answer.json) == (200, {"offsets": offsets, "key_schema_id": None, "value_schema_id": None})
     body = '{"records": [{"key": "k", "value": {"n": 1.10000000000000000001}}]}'
-    assert curl(f"{proxy.url}/topics/{topic}/partitions/0", "-H", f"Content-Type: {v2('json')}", "-d", body).status == 200
+    assert (
+        curl(f"{proxy.url}/topics/{topic}/partitions/0", "-H", f"Content-Type: {v2('json')}", "-d", body).status == 200
+    )
     assert proxy.records(topic) == [(b'"k"', b'{"n":1.10000000000000000001}'), (b"k", b"\0\xff"), (None, None)]
 
 
@@ -290,7 +299,9 @@ def test_v3_stream_answers_while_it_is_open_and_has_no_limit_but_that_of_a_recor
             endless = b'{"value": "' + b"x" * BODY_BYTES
             connection.sendall(b"%x\r\n%b\r\n" % (len(endless), endless))
             assert json.loads(response.read())["error_code"] == 413
-    wait_until(lambda: b"ottla_rest_buffered_bytes 0" in request(f"{proxy.url}/metrics").body, seconds=30, what="release")
+    wait_until(
+        lambda: b"ottla_rest_buffered_bytes 0" in request(f"{proxy.url}/metrics").body, seconds=30, what="release"
+    )
 
 
 # What a response means
@@ -307,16 +318,18 @@ def test_sizes_are_refused_before_they_are_decoded(proxy: Proxy) -> None:
 
 
 def test_an_unknown_outcome_is_reported_as_unknown(tmp_path: Path) -> None:
-    timeouts = ("-cproducer.delivery.timeout.ms=3000", "-cproducer.request.timeout.ms=2000", "-cproducer.max.block.ms=3000")
+    timeouts = (
+        "-cproducer.delivery.timeout.ms=3000",
+        "-cproducer.request.timeout.ms=2000",
+        "-cproducer.max.block.ms=3000",
+    )
     with (
-        KafkaBroker({"auto.create.topics.enable": "false"}) as broker,
+        KafkaBroker(config={"auto.create.topics.enable": "false"}) as broker,
         serving("rest", broker.bootstrap_servers, tmp_path, *timeouts) as rest,
     ):
         url = f"{rest.url}/topics/{broker.create_topic('orders')}"
         wait_until(lambda: request(url, b"1").status == 200, seconds=60, what="a first record")
-        with ThreadPoolExecutor(1) as thread:
-            missing = thread.submit(request, f"{rest.url}/topics/missing", b"1")
-            assert missing.result().error.startswith("404 40401")
+        assert request(f"{rest.url}/topics/missing", b"1").error.startswith("404 40401")
         with broker.pause():
             assert request(url, b"2").error.startswith("504 50401 it is not known whether")
         with broker.outage():
@@ -338,7 +351,9 @@ def random_requests(proxy: Proxy, topic: str, writer: int, seed: int) -> list[tu
         sent: list[Sent] = []
         for index in range(1 if way == "plain" else random.choice([2, 5, 60])):
             key = None if random.random() < 0.05 else b"%d-%d" % (writer, random.randrange(4))
-            sent.append((key, b"%d %03d %03d " % (writer, number, index) + random.randbytes(random.choice([0, 9, 3000]))))
+            sent.append(
+                (key, b"%d %03d %03d " % (writer, number, index) + random.randbytes(random.choice([0, 9, 3000])))
+            )
         places: list[Place | None]
         if way == "plain":
             ((key, value),) = sent

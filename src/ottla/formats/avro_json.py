@@ -35,7 +35,7 @@ def to_avro_json(schema: AvroSchema, payload: bytes) -> bytes:
 
 class _Reader:
     def __init__(self, payload: bytes) -> None:
-        self._decoder: Any = BinaryDecoder(BytesIO(payload))
+        self._decoder: Any = BinaryDecoder(BytesIO(payload))  # type: ignore[no-untyped-call]
         self._items_left = len(payload) + EMPTY_ITEMS_MAX
 
     def read(self, schema: AvroSchema) -> Any:

@@ -124,7 +124,10 @@ def _schema(registry: RegistryClient, choice: SchemaChoice) -> RegisteredSchema 
     if number is not None:
         named = registry.schema(number, subject)
         _check_type(named, choice)
-        register, look_up = partial(registry.register_copy, subject, number), partial(registry.find_copy, subject, number)
+        register, look_up = (
+            partial(registry.register_copy, subject, number),
+            partial(registry.find_copy, subject, number),
+        )
         return writer_version(registry, subject, named, register=register, look_up=look_up)
     if choice.text is not None:
         text, kind = choice.text, choice.type or "AVRO"

@@ -26,7 +26,13 @@ from ottla.cli.launch.services_process import (
     url_of,
 )
 from ottla.cli.output.printing import say
-from ottla.config.definitions import CONNECT_PREFIX, REST_PREFIX, SCHEMA_REGISTRY_URL, SERVICES_CLIENT_PREFIX, SQL_PREFIX
+from ottla.config.definitions import (
+    CONNECT_PREFIX,
+    REST_PREFIX,
+    SCHEMA_REGISTRY_URL,
+    SERVICES_CLIENT_PREFIX,
+    SQL_PREFIX,
+)
 from ottla.connect.config.allowed_directories import ALLOWED_DIRECTORIES, AllowedDirectories
 from ottla.runtime.logging import get_logger, log_level
 from ottla.services.access import ALLOWED_HOSTS, ALLOWED_ORIGINS, access_rules

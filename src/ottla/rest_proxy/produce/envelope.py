@@ -114,7 +114,9 @@ async def produce_envelope(call: Call, embedded: Format, topic: str, partition: 
     return json_response(body, status=status, media_type=V2)
 
 
-def response_to(results: Sequence[Result], key_schema_id: int | None, value_schema_id: int | None) -> tuple[int, Offsets]:
+def response_to(
+    results: Sequence[Result], key_schema_id: int | None, value_schema_id: int | None
+) -> tuple[int, Offsets]:
     """Return the status and the body. A client that reads only the status must not take a failure for a success."""
     offsets = [
         _failed(result) if isinstance(result, HttpError) else RecordOffset(result.partition, result.offset)

@@ -41,8 +41,8 @@ class PlainOptions(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True
     """The query of a plain body.
 
     The key is ``key``, the JSON field ``key_field`` (``order.id``) or the request's header ``key_header``. ``headers``
-    lists the request's headers that the record gets. With ``format=json`` the body is JSON, whatever it looks like; with
-    ``format=binary`` it is stored unchecked, also on a topic with a schema.
+    lists the request's headers that the record gets. With ``format=json`` the body is JSON, whatever it looks like;
+    with ``format=binary`` it is stored unchecked, also on a topic with a schema.
     """
 
     key: str | None = None
@@ -114,7 +114,7 @@ def key_of(options: PlainOptions, headers: Headers, body: bytes) -> Raw | None:
     if options.key_header is not None:
         if options.key_header not in headers:
             raise HttpError(422, f"key_header: the request has no header {options.key_header}")
-        text = headers[options.key_header]
+        text = headers[options.key_header].encode("latin-1").decode(errors="replace")
     return None if text is None else Raw(msgspec.json.encode(text))
 
 
@@ -165,7 +165,7 @@ def _field_decoder(name: str) -> "msgspec.json.Decoder[Any]":
 
 
 def _is_string(content: Raw) -> bool:
-    return memoryview(content)[:1] == b'"'
+    return memoryview(content)[0] == ord('"')
 
 
 async def _latest(clients: Clients, topic: str, part: Part) -> Encoder | None:

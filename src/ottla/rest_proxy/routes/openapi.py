@@ -48,7 +48,11 @@ def describe(endpoints: Sequence[Endpoint]) -> dict[str, Any]:
 
 
 def _types(endpoint: Endpoint) -> Iterable[Any]:
-    return (kind for kind in (*_responses(endpoint).values(), endpoint.query, *_bodies(endpoint).values()) if kind is not None)
+    return (
+        kind
+        for kind in (*_responses(endpoint).values(), endpoint.query, *_bodies(endpoint).values())
+        if kind is not None
+    )
 
 
 def _responses(endpoint: Endpoint) -> Mapping[str, Any]:

@@ -125,7 +125,9 @@ def _for_client(given: Struct) -> dict[str, Any]:
 
 def _acl(cluster: Place, acl: Acl) -> AclData:
     fields = {name: value.upper() if name in _ENUMERATIONS else value for name, value in acl._asdict().items()}
-    return AclData(metadata=Identity(f"{cluster.url}/acls?{urlencode(fields)}"), cluster_id=cluster.cluster_id, **fields)
+    return AclData(
+        metadata=Identity(f"{cluster.url}/acls?{urlencode(fields)}"), cluster_id=cluster.cluster_id, **fields
+    )
 
 
 ENDPOINTS: Final = (
