@@ -16,7 +16,16 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.analytics.decoding import changes
-from ottla.analytics.decoding.columns import KEY, MIXED, VALUE, declared_type, to_arrow, value_columns, with_doubles
+from ottla.analytics.decoding.columns import (
+    KEY,
+    MIXED,
+    UNKNOWN,
+    VALUE,
+    declared_type,
+    to_arrow,
+    value_columns,
+    with_doubles,
+)
 from ottla.analytics.decoding.encodings import BINARY, TEXT
 from ottla.analytics.decoding.inference import with_maps
 from ottla.analytics.decoding.json_rows import JsonRows
@@ -153,6 +162,11 @@ class TopicDecoder:
         """Return the names of the fields that are JSON, because their values have several types."""
         return [field.name for part in self._value.type.walk() for field in part.fields if field.type == MIXED]
 
+    def untyped_fields(self) -> list[str]:
+        """Return the names of the fields that have had only nulls, or only lists without items."""
+        fields = (field for part in self._value.type.walk() for field in part.fields)
+        return [field.name for field in fields if UNKNOWN in (field.type, field.type.items)]
+
     @cached_property
     def unsorted_texts(self) -> list[UnsortedText]:
         return unsorted_texts(self._value.type)
@@ -225,7 +239,8 @@ class TopicDecoder:
             return self._successor.decode(batches, columns, on_bad, latest=latest, counts_any_json=counts_any_json)
         records = Records(batches)
         faults: dict[int, str] = {}
-        outcome = self._read(records, columns, faults, latest=latest)
+        non_objects: set[int] = set()
+        outcome = self._read(records, columns, faults, non_objects, latest=latest)
         if isinstance(outcome, Widening):
             wider = self.widened(batches)
             if wider.schema == self.schema and wider.latest_schema == self.latest_schema:
@@ -234,8 +249,11 @@ class TopicDecoder:
             error = WiderColumnsError(*records.position(outcome.index), outcome.reason)
             error.decoder = wider
             raise error
-        if counts_any_json and all(name == KEY for name in columns):
-            faults = {index: reason for index, reason in faults.items() if not reason.endswith(_NOT_AN_OBJECT)}
+        for index in non_objects:
+            if counts_any_json and all(name == KEY for name in columns):
+                del faults[index]
+            else:
+                faults[index] += _NOT_AN_OBJECT
         for index in sorted(faults):
             if not _is_blank(records.values.data[index]):
                 on_bad(BadRecordError(*records.position(index), faults[index]))
@@ -247,25 +265,29 @@ class TopicDecoder:
         return self if is_same else TopicDecoder(key, value, key_error)
 
     def _read(
-        self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
+        self, records: Records, columns: Collection[str], faults: dict[int, str], non_objects: set[int], *, latest: bool
     ) -> Decoded | Widening:
-        """Return a row for every record, and add the reasons of the bad ones to ``faults``."""
+        """Return a row for every record, and add the reasons of the bad ones to ``faults``.
+
+        ``non_objects`` gets the indexes of those whose only fault is a value of JSON that is not an object.
+        """
         if not latest and KEY not in columns:
-            return self._read_values(records, columns, faults, latest=False)
+            return self._read_values(records, columns, faults, non_objects, latest=False)
         if self.key_error is not None:
             raise self.key_error
         keys = self._key.read(records.keys)
         if isinstance(keys, Widening):
             return replace(keys, reason=f"key: {keys.reason}")
-        rows = self._read_values(records, columns, faults, latest=latest)
+        rows = self._read_values(records, columns, faults, non_objects, latest=latest)
         if isinstance(rows, Widening):
             return rows
         faults.update({index: f"key: {reason}" for index, reason in keys.faults.items()})
+        non_objects.difference_update(keys.faults)
         identity = self._identity(records.keys, keys) if latest else None
         return replace(rows, columns=rows.columns | {KEY: keys.array}, identity=identity)
 
     def _read_values(
-        self, records: Records, columns: Collection[str], faults: dict[int, str], *, latest: bool
+        self, records: Records, columns: Collection[str], faults: dict[int, str], non_objects: set[int], *, latest: bool
     ) -> Decoded | Widening:
         row = self._row if latest else None
         arrays = self._json_rows.read(records, columns) if self._json_rows and row is None else None
@@ -277,9 +299,7 @@ class TopicDecoder:
         faults.update(reading.faults)
         values = reading.values
         if self.is_schemaless and self._value.type.kind == "struct" and row is None:
-            for index, reason in reading.faults.items():
-                if type(values[index]) not in (dict, NoneType):
-                    faults[index] = reason + _NOT_AN_OBJECT
+            non_objects.update(index for index in reading.faults if type(values[index]) not in (dict, NoneType))
         arrays = _columns(reading.array, self._value.type)
         if row is None:
             return Decoded(columns=arrays, count=records.count, deleted=_nulls(values) if latest else None)

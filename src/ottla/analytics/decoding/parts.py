@@ -1,10 +1,9 @@
 """The decoder of one part of a topic's records: their keys, or their values."""
 
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import cached_property
-from typing import Any, Final, Self
+from typing import Any, Self
 
 import pyarrow as pa
 from msgspec import Struct, field
@@ -34,8 +33,6 @@ from ottla.formats.detection.detector import Detected
 from ottla.formats.detection.keys import PRIMITIVES, WindowedKey, WindowKind, split_window
 from ottla.formats.types.model import DataType
 from ottla.records.columns import take
-
-_WHOLE_FRACTION: Final = re.compile(rb"(\.0+|\d[eE]\+?\d+)\s*[,\]}]")
 
 
 class Reading(Struct, frozen=True):
@@ -114,7 +111,7 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
         decoder = self
         while isinstance(outcome := decoder.read(records), Widening):
             decoder = outcome.decoder
-        return decoder._with_whole_fractions(records, outcome)  # noqa: SLF001
+        return decoder
 
     def read(self, records: Serialized) -> Reading | Widening:
         """Return the records as an array of ``type``, unless valid ones need another decoder."""
@@ -136,14 +133,6 @@ class PartDecoder(Struct, frozen=True, kw_only=True, eq=False, dict=True):
             index = min(outcome.faults)
             return Widening(self._with_format(Detected("binary"), BINARY), index, outcome.faults[index])
         return outcome
-
-    def _with_whole_fractions(self, records: Serialized, reading: Reading) -> Self:
-        """An integer column holds 83.0, but a field of JSON that has it follows the rules of fractions."""
-        if self.versions.type != UNKNOWN or self.window is not None or not self.found.fields:
-            return self
-        indexes = [index for index, data in enumerate(records.data) if data and _WHOLE_FRACTION.search(data)]
-        found = self._widen([reading.values[index] for index in indexes if index not in reading.faults])
-        return self if found == self.found else replace(self, found=found)
 
     def _read_windowed(self, encoding: Encoding, window: WindowKind, records: Serialized) -> Reading | Widening:
         windows = [None if data is None else split_window(data, window) for data in records.data]

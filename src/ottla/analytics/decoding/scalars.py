@@ -52,6 +52,8 @@ def _number(column: DataType, value: Any) -> Any:
 
 
 def _integer(column: DataType, value: Any) -> int:
+    if column.name == INFERRED and type(value) is not int:
+        raise ValueError  # A field of JSON with 83.0 follows the rules of fractions.
     number: int = value if type(value) is int else to_unscaled(_number(column, value), 0)
     limit = 1 << INTEGER_BITS[column.kind] - 1
     if not -limit <= number < limit:
