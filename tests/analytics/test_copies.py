@@ -117,11 +117,13 @@ def test_a_sorted_export_scans_once(db, late, tmp_path: Path, monkeypatch) -> No
     assert "rare" in parquet.read_schema(tmp_path / "out").names
 
 
-def test_a_large_topic_is_not_searched_for_a_misspelled_column(ottla_bootstrap, db, late, monkeypatch) -> None:
+def test_a_large_topic_is_searched_for_a_field_that_resembles_a_column(db, late, monkeypatch) -> None:
     monkeypatch.setattr("ottla.analytics.catalog.LOOK_AHEAD_RECORDS", 0)
     with monkeypatch.context() as patched:
         patched.setattr(table.Table, "look_at_all", lambda *_: pytest.fail("the topic was read"))
-        for column in ("mas", "t.maas", "_ofset"):
-            with pytest.raises(duckdb.BinderException, match='infer="all"'):
-                db.sql(f"SELECT {column} FROM {late} t")
-    assert db.sql(f"SELECT sum(rare) FROM {late}").fetchall() == [(1,)]
+        with pytest.raises(duckdb.BinderException, match="No function matches"):
+            db.sql(f"SELECT lower(n) FROM {late}")
+    with pytest.raises(duckdb.BinderException, match="mas") as raised:
+        db.sql(f"SELECT mas FROM {late}")
+    assert "infer=" not in str(raised.value)
+    assert "rare" in [column.name for column in db.columns(late)]

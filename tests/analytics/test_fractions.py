@@ -186,3 +186,37 @@ def test_a_write_that_fits_or_is_a_mistake_leaves_a_table_exact(db, tmp_path):
         with pytest.raises(duckdb.Error):
             db.sql(f"INSERT INTO kept {mistake}")
     assert repr(db.sql("SELECT sum(x) FROM kept").fetchall()) == repr([(Decimal("18.2"),)])
+
+
+@pytest.mark.parametrize("write", ["COPY kept FROM {file}", "INSERT INTO kept BY NAME FROM read_json({file})"])
+def test_a_write_from_a_file_changes_only_the_columns_whose_values_need_it(db, tmp_path, write):
+    def written(line: str) -> str:
+        (tmp_path / "more.json").write_text(line)
+        db.sql(write.format(file=f"'{tmp_path}/more.json'"))
+        return sums()
+
+    def sums() -> str:
+        return repr(db.sql("SELECT sum(x), sum(l[1]) FROM kept").fetchall())
+
+    db.sql("CREATE TABLE kept AS FROM tenths")
+    assert written('{"id": 9, "x": 0.1, "l": [0.2]}') == repr([(Decimal("18.1"), Decimal("18.2"))])
+    with pytest.raises(duckdb.Error):
+        written('{"id": "nine", "x": 0.125, "l": [0.125]}')
+    assert sums() == repr([(Decimal("18.1"), Decimal("18.2"))])
+    assert written('{"id": 9, "x": 0.1, "l": [0.05]}') == repr([(Decimal("18.2"), 18.25)])
+
+
+def test_a_write_does_not_cost_a_table_the_digits_that_a_double_lacks(db, tmp_path):
+    (tmp_path / "more.csv").write_text("0.25\n")
+    db.sql("CREATE TABLE kept AS SELECT x + 10_000_000_000_000_000 AS x FROM tenths WHERE id = 0")
+    with pytest.raises(AnalyticsError, match=r"more digits than a DOUBLE.*round the values"):
+        db.sql(f"COPY kept FROM '{tmp_path}/more.csv'")
+    db.sql(f"CREATE TABLE more AS FROM read_csv('{tmp_path}/more.csv') t(x)")
+    db.sql("INSERT INTO kept SELECT x::DECIMAL(20, 1) FROM more")
+    assert db.sql("SELECT sum(x) FROM kept").fetchall() == [(Decimal("10000000000000004.4"),)]
+
+
+def test_a_query_without_fractions_is_not_planned(db, load, monkeypatch):
+    topic = load([{"id": 1}])
+    monkeypatch.setattr(type(db._session.engine), "plan", lambda *_: pytest.fail("it was planned"))
+    assert db.sql(f"SELECT id FROM {topic}").fetchall() == [(1,)]

@@ -2,7 +2,10 @@
 
 import json
 import math
+from contextlib import redirect_stdout
+from io import BytesIO, TextIOWrapper
 from random import Random
+from unittest.mock import Mock
 
 import duckdb
 import pyarrow as pa
@@ -12,6 +15,7 @@ from analytics.logs import START_MS, Entry, fetched_offsets, moment, numbered, s
 from harness import seeds
 from ottla.analytics import BadRecordError, connect
 from ottla.analytics.engines import uses_private_interfaces
+from ottla.cli.query.runner import _print
 from ottla.client.sync import Admin, Producer
 from ottla.formats import AvroSerializer
 from ottla.model import TopicPartition
@@ -191,4 +195,10 @@ def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla
     with connect(ottla_bootstrap) as connection:
         connection.sql("SET streaming_buffer_size = '1KB'")
         with pytest.raises(BadRecordError, match='infer="all"'):
-            connection.sql(f"FROM {topic}").batches().read_all()
+            connection.sql(f"FROM {topic}").batches(complete=False).read_all()
+    small_buffer = "SET streaming_buffer_size = '1KB'"
+    with connect(ottla_bootstrap) as connection:
+        assert "d" in connection.sql(f"{small_buffer}; FROM {topic}").batches().read_all().column_names
+    with connect(ottla_bootstrap) as connection, redirect_stdout(TextIOWrapper(BytesIO())) as pipe:
+        _print(connection.sql(f"{small_buffer}; SELECT COLUMNS('^.$') FROM {topic}"), "csv", Mock())
+    assert pipe.buffer.getvalue().startswith(b"n,a,b,c,d\n")

@@ -123,7 +123,15 @@ def test_an_overflow_stays_an_error_where_wider_integers_would_not_do(db, load, 
     assert db.sql(f"SELECT n::HUGEINT * 4, left('ab', size) FROM {topic}").fetchall() == [(2**64, "a")]
 
 
-def test_a_late_whole_fraction_makes_a_field_one_of_fractions(db, load):
+def test_only_a_statement_that_writes_keeps_64_bits(db, load):
+    topic = load([{"copy": 2**62, "kind": "a"}])
+    assert db.sql(f'SELECT "copy" * 4 AS "update" FROM {topic}').fetchall() == [(2**64,)]
+    assert db.sql(f'PIVOT {topic} ON kind USING max("copy" * 4) GROUP BY _offset').fetchall() == [(0, 2**64)]
+
+
+@pytest.mark.parametrize("small_records", [0, 5000])
+def test_a_late_whole_fraction_makes_a_field_one_of_fractions(db, load, monkeypatch, small_records):
+    monkeypatch.setattr(table, "_SMALL_RECORDS", small_records)
     topic = load([{"n": 86.0 if number == 2500 else number} for number in range(5000)])
     assert db.sql(f"SELECT n // 2 FROM {topic} WHERE n = 7").fetchall() == [(3.5,)]
 
@@ -199,7 +207,8 @@ def test_nan_and_blank_records_are_read_and_copied(ottla_bootstrap, db, load, ma
         ("SELECT max(amount) FROM T", 10.5),
     ],
 )
-def test_a_statement_may_name_what_the_sample_lacks(db, late, query, answer):
+def test_a_statement_may_name_what_the_sample_lacks(db, late, query, answer, monkeypatch):
+    monkeypatch.setattr("ottla.analytics.catalog.LOOK_AHEAD_RECORDS", 0)
     assert db.sql(query.replace("FROM T", f"FROM {late}")).fetchall() == [(answer,)]
 
 
@@ -237,9 +246,9 @@ def test_the_first_row_of_an_endless_result_arrives(db, late, monkeypatch):
         assert rows.batches().read_next_batch()[0][0].as_py() == 0
 
 
-def test_a_long_stream_fails_only_for_the_columns_that_it_uses(db, late, monkeypatch):
+def test_a_long_preview_fails_only_for_the_columns_that_it_uses(db, late, monkeypatch):
     monkeypatch.setattr(result, "LOOK_AHEAD_RECORDS", 0)
-    assert len(list(db.sql(f"SELECT n FROM {late}"))) == LATE + 5000
+    assert len(db.sql(f"SELECT n FROM {late}").batches(complete=False).read_all()) == LATE + 5000
     assert "error" in [column.name for column in db.columns(late)]
 
 
@@ -294,6 +303,8 @@ def test_an_object_that_is_always_empty_is_a_map(ottla_bootstrap, db, load, make
     topic = load(rows)
     found = db.sql(f"SELECT a, l, cardinality(a), a.x, a ->> 'x' FROM {topic}").fetchall()
     assert found == [({}, [{}], 0, None, None), (None, [], None, None, None)]
+    as_text = f"SELECT a = '{{}}', json_keys(a), json_type(a), a::VARCHAR, to_json(a) LIKE '{{%' FROM {topic}"
+    assert db.sql(as_text).fetchone() == (True, [], "OBJECT", "{}", True)
     copy = make_ottla_topic()
     db.sql(f"FROM {topic}").to_topic(copy)
     assert values_of(ottla_bootstrap, copy) == rows

@@ -31,15 +31,11 @@ from ottla.analytics.statement import Statement
 
 _LISTS_TABLES: Final = re.compile(r"\b(show|tables|information_schema|duckdb_|pg_|sqlite_)|^\W*desc\w*\W*$")
 _INTEGER_OVERFLOW: Final = re.compile(r"Overflow in \w+ of INT(64|128)")
-_WRITES: Final = ("copy", "create", "insert", "update", "merge")
 _MISSING_TABLE: Final = re.compile(r'Table with name "?(.+?)"? does not exist')
 _MISSING_COLUMN: Final = re.compile(
     "Referenced (column|table) .* not found|does not have a column named|Could not find key|No matching columns"
     "|Column .* (not found|does not exist)|because it is not a struct"
 )
-_MISSING_NAME: Final = re.compile('(?:Referenced column|a column named) "([^"]+)"')
-_SIMILARITY_MIN: Final = 0.75
-"""Of four letters, one may be wrong."""
 _WRONG_TYPE: Final = re.compile("No function matches|Cannot (compare|extract|mix)")
 _NOT_TEXT: Final = re.compile("(?s)(No function matches|Cannot (compare|mix)).*VARCHAR|(date|timestamp) field")
 _UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
@@ -122,7 +118,8 @@ class Catalog:
 
         def may_help(table: Table) -> bool:
             # Any other error may be due to a type, but is more likely a mistake. So is a name that schemas lack.
-            may_be_rare = is_missing and table.decoder.is_schemaless and not _is_misspelled(summary, table)
+            is_untyped = not self.words().isdisjoint(map(str.lower, table.decoder.untyped_fields()))
+            may_be_rare = table.decoder.is_schemaless and (is_missing or is_untyped)
             return may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS
 
         is_widened = self._look_at_all(filter(may_help, statement.tables.values())) or self._read_as_maps()
@@ -135,8 +132,8 @@ class Catalog:
         statement = self.statement
         inferred = [table for table in statement.tables.values() if table.decoder.is_schemaless]
         is_of_integers = _INTEGER_OVERFLOW.search(str(error)) is not None and statement.may_read_hugeints
-        is_query = statement.words.isdisjoint(_WRITES)  # DuckDB writes a HUGEINT to Parquet as a double.
-        if is_of_integers and is_query and inferred and not statement.reads_hugeints:
+        # DuckDB writes a HUGEINT to Parquet as a double.
+        if is_of_integers and not statement.writes and inferred and not statement.reads_hugeints:
             statement.integer_overflow = error
             return True
         if statement.fall_back_to_doubles(error):
@@ -318,18 +315,6 @@ class TopicView:
         columns = decoder.latest_schema if self._latest else decoder.schema
         words = self._catalog.words() - {name.lower() for name in self._catalog.settings.types.get(self._topic, ())}
         return with_hugeints(query, (column for column in columns if column.name.lower() in words))
-
-
-def _is_misspelled(summary: str, table: Table) -> bool:
-    """Return True if an error is about a column whose name is close to one of the table."""
-    missing = _MISSING_NAME.search(summary)
-    if missing is None:
-        return False
-    wanted = missing[1].lower()
-    # A late field may well be called offset or timestamp.
-    names = [name.lower() for name in (*table.decoder.schema.names, *METADATA.names)]
-    similar = [name for name in names if wanted.startswith("_") or not name.startswith("_")]
-    return bool(get_close_matches(wanted, similar, n=1, cutoff=_SIMILARITY_MIN))
 
 
 def table_names(topics: Sequence[str]) -> dict[str, str]:

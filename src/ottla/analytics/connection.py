@@ -12,7 +12,16 @@ import duckdb
 from duckdb import StatementType
 
 from ottla.analytics.catalog import qualified, table_names
-from ottla.analytics.database import Column, Parameters, Parsed, arrow_type, attached_files, may_write_files, parse
+from ottla.analytics.database import (
+    Column,
+    Parameters,
+    Parsed,
+    arrow_type,
+    attached_files,
+    is_write,
+    may_write_files,
+    parse,
+)
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.files.csv import CsvSettings
@@ -237,6 +246,7 @@ class Connection:
 
     def _start(self, parsed: Parsed, parameters: Values, skipped: Mapping[str, int]) -> Result:
         statement = self._statement(parsed.text, parameters)
+        statement.writes = is_write(parsed)
         warnings: list[str] = []
 
         def start() -> list[Column]:
@@ -245,7 +255,7 @@ class Connection:
                 statement.outlives_session = defines_in(statement.text, attached_files(self.database))
             signature = self._session.bind(statement) if parsed.type == StatementType.SELECT else None
             warnings[:] = order_warnings(self._session.engine, statement, self._session.catalog.words())
-            if signature is not None and not signature.writes and not may_write_files(parsed):
+            if signature is not None and not signature.writes and not statement.writes:
                 return signature.columns
             return self._execute(statement)
 
@@ -264,6 +274,7 @@ class Connection:
     def _execute(self, statement: Statement) -> list[Column]:
         """Run a statement that may have effects, and store its rows."""
         session = self._session
+        statement.checked_widenings = None  # The columns that an earlier run has converted are decimals again.
         with_doubles = session.precision.columns_of_new_table(statement)
         earlier_tables = () if with_doubles is None else session.user_tables.ids()
         output = session.submit(statement, "stored")

@@ -119,6 +119,14 @@ def _token_positions(script: str) -> list[int]:
     return positions
 
 
+def is_write(statement: Parsed) -> bool:
+    """Return True if a statement creates an object, or writes values to a table or a file."""
+    kinds = duckdb.StatementType
+    if statement.type in (kinds.MULTI, kinds.CREATE):  # Any statement with a PIVOT, which first creates a type.
+        return words_of(statement.text)[0] in ("copy", "create", "insert", "merge", "update")
+    return statement.type in (kinds.INSERT, kinds.UPDATE, kinds.MERGE_INTO) or may_write_files(statement)
+
+
 def may_write_files(statement: Parsed) -> bool:
     """Return True if a statement is or contains COPY or the like, or runs SQL from a string.
 

@@ -32,8 +32,10 @@ class Precision:
     def bind(self, statement: Statement) -> Signature:
         """Bind a query. It reads doubles from now on if decimals would be rounded."""
         signature = self._bind(statement)
-        if statement.has_fractions and self._avoid_rounding(statement):
-            return self._bind(statement)
+        if statement.has_fractions:
+            return self._bind(statement) if self._avoid_rounding(statement) else signature
+        if not signature.why_unknown:
+            statement.checked_widenings = _widenings(statement)
         return signature
 
     def submit(self, statement: Statement, form: Form, run: ExitStack) -> Output:
@@ -71,7 +73,7 @@ class Precision:
 
     def _avoid_rounding(self, statement: Statement) -> bool:
         """Check a statement, once for each state of its columns. Return True if it now reads doubles."""
-        widenings = sum(table.widenings for table in statement.tables.values())
+        widenings = _widenings(statement)
         if statement.reads_doubles or statement.checked_widenings == widenings:
             return False
         casts = self._casts(statement)
@@ -88,26 +90,18 @@ class Precision:
         return statement.reads_doubles
 
     def _convert(self, table: UserTable, statement: Statement, casts: dict[Cast, bool] | None) -> bool:
-        """Give doubles to the columns that are too narrow for what a statement writes. Return True if any may be.
+        """Give doubles to the columns that may be too narrow for what a statement writes. Return True if any may.
 
-        Without a plan that is not known, so all columns that it can write get them.
+        Without a plan that is not known, so all columns that it can write get them, until ``UserTables.restore``.
         """
         if casts is None:
-            targets = {fraction.exact for fraction in table.fractions.values()} if self._is_valid(statement) else set()
+            targets = {fraction.exact for fraction in table.fractions.values()}
         else:
             targets = {cast.target for cast in _rounding(casts)}
         names_columns = statement.words.isdisjoint(("insert", "copy"))
         self._tables.convert(table, targets, statement.words if names_columns else inserted_columns(statement.text))
         statement.use(self._tables.named([table.name.lower() for table in statement.user_tables]))
         return bool(targets)
-
-    def _is_valid(self, statement: Statement) -> bool:
-        """Return False if a statement has no plan because of a mistake, or is an EXPLAIN. Neither changes a table."""
-        try:
-            self._engine.submit(f"EXPLAIN {statement.sql}", statement.parameters, "rows").close()
-        except (duckdb.BinderException, duckdb.CatalogException, duckdb.IOException, duckdb.ParserException):
-            return False
-        return True
 
     def _casts(self, statement: Statement) -> dict[Cast, bool] | None:
         if is_copy_from(statement.text):
@@ -123,6 +117,10 @@ def _written_table(statement: Statement) -> UserTable | None:
     if not tables or statement.words.isdisjoint(("insert", "update", "merge", "copy")):
         return None
     return next((table for table in tables if table.name.lower() == changed_table(statement.text)), None)
+
+
+def _widenings(statement: Statement) -> int:
+    return sum(table.widenings for table in statement.tables.values())
 
 
 def _rounding(casts: dict[Cast, bool]) -> set[Cast]:

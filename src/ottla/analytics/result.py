@@ -93,13 +93,15 @@ class Result:
         if self._rows is None:
             # With DuckDB 2, programs can rely on iteration to have the columns of all records.
             pages = partial(self._pages, streams=True)
-            self._rows = _Rows(self._stream(pages, complete=_COLLECTS_ROWS)) if self.columns else iter(())
+            self._rows = _Rows(self._stream(pages, complete=_COLLECTS_ROWS or None)) if self.columns else iter(())
         return self._rows
 
-    def batches(self, *, lossless: bool = False, complete: bool = False) -> pa.RecordBatchReader:
+    def batches(self, *, lossless: bool = False, complete: bool | None = None) -> pa.RecordBatchReader:
         """Stream the rows. With ``lossless``, types that Arrow lacks are DuckDB's extension types.
 
         With ``complete``, the columns are checked with all records before the first batch, however many they are.
+        That is the default for JSON without a schema. With ``False``, the first rows of a large topic come at once, and
+        a later record that needs other columns raises ``BadRecordError``.
         """
         if not self.columns:
             return pa.table({}).to_reader()
@@ -198,13 +200,13 @@ class Result:
     def _bind_doubles(self) -> list[Column] | None:
         return self._session.precision.columns_with_doubles(self._statement, self._statement.sql)
 
-    def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool) -> "_Stream[T]":
+    def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool | None) -> "_Stream[T]":
         """Begin a stream. If unread records may still widen its columns, first run the statement to its end."""
         stream = _Stream(self._session, self._statement, open_parts)
         if stream.is_finished or not self._may_widen(complete=complete):
             return stream
         # A join or a series can have far more rows than its topics, and its reader may want only the first.
-        self._has_final_columns = self._run_to_end(None if complete else LOOK_AHEAD_RECORDS)
+        self._has_final_columns = self._run_to_end(LOOK_AHEAD_RECORDS if complete is False else None)
         return _Stream(self._session, self._statement, open_parts)
 
     def _run_to_end(self, rows_max: int | None = None) -> bool:
@@ -216,7 +218,7 @@ class Result:
 
         return not self.columns or self._session.run(self._statement, discard)
 
-    def _may_widen(self, *, complete: bool) -> bool:
+    def _may_widen(self, *, complete: bool | None) -> bool:
         statement = self._statement
         tables = [table for table in statement.tables.values() if table.is_sampled]
         if self._has_final_columns or statement.stored_rows is not None or not tables:
@@ -224,9 +226,9 @@ class Result:
         # A sort or an aggregation has read all its input. Only a UNION begins a scan after the first rows.
         if all(table.is_scanned for table in tables) and "union" not in self._session.catalog.words():
             return False
-        # The reader of a large topic may want only its first rows.
-        is_quick = statement.execution.progress.expected <= LOOK_AHEAD_RECORDS
-        return complete or (is_quick and any(table.decoder.is_schemaless for table in tables))
+        if complete is False and statement.execution.progress.expected > LOOK_AHEAD_RECORDS:
+            return False
+        return complete or any(table.decoder.is_schemaless for table in tables)
 
     def _pages(self, *, streams: bool = False) -> Iterator[list[Row]]:
         columns = self._current_columns()

@@ -180,6 +180,7 @@ class Session:
         self.has_unread_rows = False
         with execution.cleanup:
             self.outputs.close()
+        self.user_tables.restore()
 
     def _fail(self, error: Exception) -> Exception:
         """End the run after an error, and return its original cause."""

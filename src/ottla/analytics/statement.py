@@ -39,6 +39,8 @@ class Statement:
         self.execution = Execution(cluster)
         self.stored_rows: Handle | None = None
         """The result of a statement that must run only once, because it is not a plain query."""
+        self.writes = False
+        """Whether it writes to a table or a file."""
         self.outlives_session = False
         """Whether it defines a view or a macro in a file, whose other readers lack the macro for conversions."""
         self.reads_doubles = "summarize" in text.lower() and "summarize" in self.words

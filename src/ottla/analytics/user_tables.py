@@ -33,6 +33,10 @@ class _Fraction(NamedTuple):
     exact: str
     with_doubles: str
 
+    def converted(self, value: str, target: str) -> str:
+        """Return SQL that casts a value to one of the types by way of its digits, or to NULL."""
+        return f"TRY_CAST({value}::{_WIDE_DECIMAL.sub('VARCHAR', self.exact)} AS {target})"
+
 
 class _Origin(NamedTuple):
     fractions: Mapping[str, _Fraction]
@@ -62,6 +66,8 @@ class UserTables:
         self._database = database
         self._origins: dict[str, _Origin] = {}
         """By the comment of the table."""
+        self._converted: list[tuple[UserTable, str]] = []
+        """The columns that have doubles for the current write."""
 
     def named(self, words: Collection[str]) -> list[UserTable]:
         """Return the tables with these names, in lower case."""
@@ -123,18 +129,37 @@ class UserTables:
             yield
 
     def convert(self, table: UserTable, targets: Collection[str], only: Collection[str] | None) -> None:
-        """Permanently change the columns that have any of the decimal types ``targets`` to doubles."""
+        """Change the columns that have any of the decimal types ``targets`` to doubles, for a write."""
         for column, fraction in table.fractions.items():
             if any(target in fraction.exact for target in targets) and (only is None or column.lower() in only):
-                change = f"ALTER {identifier(column)} TYPE {fraction.with_doubles}"
                 try:
-                    self._database.execute(f"ALTER TABLE {table.qualified} {change}")
+                    is_changed = self._change_type(table, column, fraction.exact, fraction.with_doubles)
                 except duckdb.DependencyException:
-                    raise AnalyticsError(
-                        f"the column {column} of {table.name} is a {fraction.exact}, which may round these values, and "
-                        "cannot become a DOUBLE while the table has an index: drop that, or round the values; "
-                        "those of a PIVOT or a file in a table of their own"
-                    ) from None
+                    raise _cannot_convert(table, column, "the table has an index: drop that") from None
+                if not is_changed:
+                    raise _cannot_convert(table, column, "it has more digits than a DOUBLE: alter its type")
+                self._converted.append((table, column))
+
+    def restore(self) -> None:
+        """After a write, also a failed one, give the converted columns their decimals if those hold all values."""
+        with suppress(duckdb.InterruptException):  # The next call continues.
+            while self._converted:
+                table, column = self._converted[-1]
+                fraction = table.fractions[column]
+                with suppress(duckdb.OutOfMemoryException):  # The doubles hold the values too.
+                    self._change_type(table, column, fraction.with_doubles, fraction.exact)
+                self._converted.pop()
+
+    def _change_type(self, table: UserTable, column: str, old: str, new: str) -> bool:
+        """Change a column to the other one of its types. Return False, and keep it, if that would change a value."""
+        fraction = table.fractions[column]
+        name = identifier(column)
+        converted = fraction.converted(name, new)
+        changed = f"FROM {table.qualified} WHERE {fraction.converted(converted, old)} IS DISTINCT FROM {name} LIMIT 1"
+        if self._database.execute(changed).fetchall():
+            return False
+        self._database.execute(f"ALTER TABLE {table.qualified} ALTER {name} TYPE {new} USING {converted}")
+        return True
 
     def _replace_by_view(self, table: UserTable, views: ExitStack) -> None:
         hidden = identifier(f"__ottla_{table.name}")
@@ -156,6 +181,14 @@ class UserTables:
     def _types(self, table: str) -> dict[str, str]:
         relation = self._database.sql(f"FROM {table}")
         return dict(zip(relation.columns, map(str, relation.types), strict=True))
+
+
+def _cannot_convert(table: UserTable, column: str, obstacle: str) -> AnalyticsError:
+    return AnalyticsError(
+        f"the column {column} of {table.name} is a {table.fractions[column].exact}, which may round these values, and "
+        f"cannot become a DOUBLE while {obstacle}, or round the values; "
+        "those of a PIVOT or a file in a table of their own"
+    )
 
 
 def created_query(text: str) -> str | None:

@@ -31,7 +31,7 @@ _NEEDS_QUOTES: Final = re.compile(r'[",\r\n]|\A\Z')
 Page = list[tuple[Any, ...]]
 
 
-def rows_of(result: Result, output: str = "table", *, complete: bool = False) -> tuple[list[str], Iterator[Page]]:
+def rows_of(result: Result, output: str = "table", *, complete: bool | None = None) -> tuple[list[str], Iterator[Page]]:
     """Start a result. Return the names of its columns, and its rows as cells. No page is empty."""
     batches = result.batches(complete=complete)
     # Only now are the columns final: the first records can add some.

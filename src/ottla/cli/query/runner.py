@@ -152,8 +152,9 @@ def _fix_of(error: Exception) -> str | None:
 def _print(result: Result, output: str, watch: Watch) -> None:
     if not result.columns:
         return
-    # A file is read only when it is complete, so its rows can wait for the columns of all records.
-    names, pages = rows_of(result, output, complete=stdout_is_file())
+    # A file is read only when it is complete. A person at a terminal may want only the first rows.
+    complete = False if sys.stdout.isatty() else stdout_is_file() or None
+    names, pages = rows_of(result, output, complete=complete)
     if sys.stdout.isatty() or stdout_is_pipe():
         # The rows may reach the terminal that shows the bar.
         watch.hide_progress()

@@ -112,7 +112,7 @@ def _answer(result: Result, warnings: list[str]) -> Answer:
 
 
 def _encoded_rows(result: Result) -> Iterator[bytes]:
-    for batch in result.batches():
+    for batch in result.batches(complete=False):
         for start in range(0, len(batch), _PAGE_ROWS):
             arrays = batch.slice(start, _PAGE_ROWS).columns
             yield from map(msgspec.json.encode, zip(*map(_cells, arrays, result.columns), strict=True))
