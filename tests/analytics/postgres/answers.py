@@ -2,7 +2,6 @@
 
 import json
 import math
-import re
 from dataclasses import dataclass
 from decimal import Decimal
 
@@ -10,8 +9,6 @@ from analytics.postgres.serving import psycopg
 
 # The gateway has one type for strings, and one for JSON.
 _SAME_TYPE = {"varchar": "text", "name": "text", "bpchar": "text", "regtype": "text", "jsonb": "json"}
-# Of a numeric, the gateway computes these as doubles.
-INEXACT = re.compile(r"\b(sqrt|exp|ln|log|log10|pow|power|stddev\w*|var_\w+|variance)\"?\(|\^")
 
 
 @dataclass
@@ -59,7 +56,7 @@ def difference(statement, ours, theirs):
     for column, pair in enumerate(zip(ours.types, theirs.types, strict=True)):
         # DuckDB folds some expressions into a NULL without a type.
         is_null = all(row[column] is None for row in ours.rows)
-        if pair[0] != pair[1] and not is_null and not (pair == ("float8", "numeric") and INEXACT.search(statement)):
+        if pair[0] != pair[1] and not is_null:
             return f"types {ours.types}, not {theirs.types}"
     return ""
 

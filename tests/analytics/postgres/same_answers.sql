@@ -152,3 +152,26 @@ SELECT t::timestamp(2), CAST(t AS timestamp(4)), '2024-01-01 10:00:00.55'::times
 SELECT sum(x / 1.0), max(x / 1.0 * 1000) FROM (VALUES (90000000000000000000), (90000000000000000000)) t(x)
 -- Bytes beside text
 SELECT b || 'a', 'é' || b, b || '\x00', b || t, t || b, b || b, t || 'a', 'a' || 1 FROM (VALUES ('\x61'::bytea, 'a'::text)) v(b, t)
+-- Functions of a numeric
+SELECT round(sqrt(6.25)), sqrt(6.25)::int, round(power(0.5, 1)), round(2.5 ^ 1), pow(1.1, 2) = 1.21, floor(log(1000.0)), log(2, 8), log10(0.1), exp(ln(2.5)), sqrt(4), 2 ^ 3, round(sqrt(6.25::float))
+SELECT round(r), r::int, v FROM (SELECT stddev_pop(x) r, variance(x::float) v FROM (VALUES (0), (5)) t(x)) s
+SELECT exp(-50.0)::float, ln(exp(-50.0))::float, power(10.0, 40)::float
+-- Literals with a precision
+SELECT timestamp(2) '2024-01-01 10:00:00.126', timestamp(1) with time zone '2024-01-01 10:00:00.16 Europe/Oslo', timestamptz(2) '2024-01-01 10:00:00.126', TIMESTAMP(5) WITHOUT TIME ZONE '2024-01-01 10:00:00.123456', '1999-01-01 10:00:00.5'::timestamp(0), '1999-01-01 10:00:00.0005'::timestamp(3), '2024-01-01 10:00:00.1234567'::timestamp(7), char 'abc' AS c
+SELECT t::timestamp AS a, t::timestamptz AS b, substr(t, 12, 16)::time FROM unnest('{2024-01-01 10:00:00.1234567,2024-01-01 22:59:59.9999999,2024-10-27 02:30:00.0000005+02,2024-01-01 10:00:00.123456499,2024-01-01 10:00:00,NULL}'::text[]) t ORDER BY t
+SELECT timestamp '2024-01-01 23:59:59.9999999', timestamptz '2024-01-01T10:00:00.1234567Z', time '10:00:00.1234567', timestamp '2024-01-02' = '2024-01-01 23:59:59.9999999'
+SELECT char(2) 'abc', power(2.0, '2'), ARRAY[timestamp(6) '2024-01-01']::timestamp(3) without time zone[], ARRAY[DATE '2024-01-01']::timestamp(0)[]
+-- The types of shared columns
+SELECT * FROM (SELECT 2 b, 1::int a) x NATURAL JOIN (SELECT 1::bigint a) y GROUP BY a, b
+SELECT * FROM (SELECT 2 b, 1::int a, DATE '2024-01-01' d) x JOIN (SELECT 1::bigint a, TIMESTAMP '2024-01-01' d) y USING (a, d)
+SELECT a, a / 2 AS half, x.a / 2, (SELECT a / 2 FROM (SELECT 3 a) z), count(*) FROM (SELECT 1 a) x LEFT JOIN (SELECT 1.0 a) y USING (a) WHERE a / 2 > 0 GROUP BY a, x.a ORDER BY a
+SELECT DISTINCT small / 2 FROM sales JOIN (SELECT small::float FROM sales) s USING (small) JOIN (SELECT small FROM sales) u USING (small) ORDER BY 1
+SELECT a + 1, grouping(a) FROM (SELECT 1 a) x JOIN (SELECT 1.0 a) y USING (a) GROUP BY ROLLUP (a) HAVING max(a) / 2 > 0 ORDER BY a + 1
+-- Aggregates of constants
+SELECT round(1.2345, bit_or(1)), (ARRAY[1, 2])[bit_and(1) + 1], (ARRAY[1, 2])[regr_count(1, 1)]
+-- Keys and columns of JSON
+SELECT '{"":1}'::json ->> '', '{"a":1}'::json ->> '', '{"":1}'::jsonb -> '', '[1]'::json ->> '', '{"":{"":2}}'::json #>> '{"",""}', '{"": [1]}'::jsonb @> '{"": []}'
+SELECT id, key, (SELECT type FROM json_each(d)) FROM (VALUES (7, 'x', '{"a":1}'::json)) t(id, type, d), json_each(d)
+SELECT id, key FROM sales, json_each('{"a":1}') ORDER BY id
+SELECT jsonb_agg(DISTINCT x), json_agg(DISTINCT x ORDER BY x DESC), jsonb_agg(DISTINCT x::text) FILTER (WHERE x > 9) FROM (VALUES (10), (9), (10), (NULL)) t(x)
+SELECT jsonb_agg(DISTINCT x ORDER BY x DESC), array_agg(DISTINCT x + 1 ORDER BY x + 1), '{"a": 1.50}'::jsonb ->> 'a', '[-0.0, 1e1]'::jsonb #>> '{1}' FROM (VALUES (10), (9), (10)) t(x)

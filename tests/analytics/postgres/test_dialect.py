@@ -1,6 +1,7 @@
 """A query gets PostgreSQL's answer from the gateway, or an error. What only DuckDB knows keeps working."""
 
 import json
+import math
 import re
 from decimal import Decimal
 from pathlib import Path
@@ -264,6 +265,9 @@ def test_parameters_mean_what_literals_mean(both):
         ("SELECT 1 WHERE regexp_matches('ab', 'b') AND regexp_full_match('ab', 'a.')", (1,)),
         ("""SELECT '{"a": [5]}'::JSON ->> '$.a[0]', len(generate_series(1, 3)), '[1, 2]'::INT[]""", ("5", 3, [1, 2])),
         ("""SELECT fullkey, #1 FROM json_each('{"a": 1}')""", ("$.a", "a")),
+        ("SELECT type, atom FROM ORDERS, json_each('[1]') WHERE paid", ("UBIGINT", 1)),
+        ("""SELECT type FROM (VALUES ('[1]')) t(d), json_each(d)""", ("UBIGINT",)),
+        ("SELECT round(1.25, median(1)::int), [1, 2][geomean(1)::int + 1]", (Decimal("1.3"), 2)),
         ("FROM (SELECT 1 AS n, 'x' AS k) PIVOT (sum(n) FOR k IN ('x', 'y'))", (1, None)),
         (
             "SELECT {a: 1 + 1}.a, unnest({b: 1, c: 2}), median(range), avg(DATE '2024-01-01') IS NULL FROM range(3)",
@@ -302,6 +306,19 @@ def test_json_has_the_names_of_fields_that_differ_only_in_case(client, ottla_boo
     for topic, document in documents.items():
         [row] = client.execute(f"SELECT s, s::json, s::jsonb, to_json(s), s::text::json FROM {topic}")
         assert row == (document,) * 5
+
+
+def test_the_server_started_with_the_gateway(client, orders):
+    [(start, is_past)] = client.execute("SELECT pg_postmaster_start_time(), pg_postmaster_start_time() < now()")
+    assert is_past
+    assert client.execute(f"SELECT pg_postmaster_start_time() FROM {orders} WHERE paid").fetchall() == [(start,)]
+
+
+def test_a_function_of_a_numeric_is_a_double_if_no_decimal_holds_it(client):
+    statement = "SELECT exp(%s::numeric)"
+    for power, kind in [(0, Decimal), (-50, float), (100, float), (1, Decimal)]:
+        [(result,)] = client.execute(statement, [power])
+        assert (type(result), float(result)) == (kind, pytest.approx(math.exp(power), rel=1e-14, abs=0))
 
 
 def test_now_is_the_start_of_the_transaction(client):

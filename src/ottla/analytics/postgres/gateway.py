@@ -14,6 +14,7 @@ import threading
 import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
+from datetime import UTC, datetime
 from typing import Final, Protocol, Self
 
 from ottla.analytics.connection import Connection
@@ -101,6 +102,7 @@ class Gateway:
             raise AnalyticsError("the gateway for PostgreSQL clients needs DuckDB 2: pip install 'duckdb>=2'")
         self._connect = connect
         self._settings = settings
+        self._start = datetime.now(UTC)
         self._authenticator = Authenticator(settings.user, settings.password)
         self._slots = threading.Semaphore(settings.connections_max)
         self._process_ids = itertools.count(1)
@@ -212,7 +214,7 @@ class Gateway:
             message = f'database "{request.database}" does not exist: the only one is "{DATABASE}"'
             raise FatalError(SqlState.INVALID_CATALOG_NAME, message)
         with self._slot():
-            variables = Variables(self._settings, request.variables)
+            variables = Variables(self._settings, request.variables, self._start)
             if self._processes is None:
                 self._run_session(client, variables)
             else:

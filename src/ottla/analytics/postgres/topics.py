@@ -4,6 +4,7 @@ import re
 from collections import Counter
 from collections.abc import Callable, Sequence
 from datetime import datetime
+from typing import Final
 
 import duckdb
 import pyarrow as pa
@@ -21,6 +22,9 @@ from ottla.analytics.postgres.values.arguments import Argument
 from ottla.analytics.postgres.values.types import Field, field_of
 from ottla.analytics.postgres.variables import Variables
 from ottla.analytics.result import Result
+
+_BEYOND_NUMERIC: Final = "<failure>the result is beyond the range of numeric"
+"""The error of ``_numeric_result`` in ``dialect/definitions/numbers.sql``."""
 
 
 class Topics:
@@ -60,37 +64,45 @@ class Topics:
     def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
         connection = self._idle_connection()
         query, values = self._translator.translate(text, arguments)
-        self._macros.use_places(PLACES[0])
+        self._macros.use_numbers()
         self._macros.create_for(query)
         return _fields(connection.describe(query, values))
 
     def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
-        """A query whose first rows overflow a decimal runs again, with fewer places for quotients and means."""
+        """A query whose first rows overflow a decimal runs again, with fewer places for quotients and means.
+
+        If no decimal holds a result of ``exp`` or the like, it runs again with doubles for these functions.
+        """
         self._idle_connection()
         query, values = self._translator.translate(text, arguments)
         self._clock.set(self.transaction_start())
         warnings: list[str] = []
         self._connection.warn = warnings.append
-        for places in PLACES[:-1]:
+        places, *fewer = PLACES
+        keeps_doubles = False
+        while True:
+            self._macros.use_numbers(places, keeps_doubles=keeps_doubles)
             try:
-                return self._start(query, values, places, warnings)
+                return self._start(query, values, warnings)
             except (duckdb.ConversionException, duckdb.OutOfRangeException) as error:
-                if not _needs_fewer_places(error, places) or not self._macros.has_places(query):
+                if _BEYOND_NUMERIC in str(error) and not keeps_doubles:
+                    keeps_doubles = True
+                elif fewer and _needs_fewer_places(error, places) and self._macros.has_places(query):
+                    places = fewer.pop(0)
+                else:
                     raise
-        return self._start(query, values, PLACES[-1], warnings)
 
     def interrupt(self) -> None:
         self._connection.interrupt()
 
-    def _start(self, query: str, values: dict[str, object], places: int, warnings: list[str]) -> Rows:
+    def _start(self, query: str, values: dict[str, object], warnings: list[str]) -> Rows:
         """Start again whenever binding or reading shows that the macros lack the names of fields."""
-        self._macros.use_places(places)
         while True:
             self._macros.create_for(query)
             result = self._connection.sql(query, values)
             _fields(result.columns)  # Refuse an unsupported type before reading.
             if not self._macros.use_field_names(result.field_names):
-                batches = result.batches()  # This can widen the columns.
+                batches = result.batches(complete=False)  # This can widen the columns.
                 if not self._macros.use_field_names(names := result.field_names):
                     break
             result.close()

@@ -2,7 +2,7 @@
 
 import re
 from collections.abc import Callable, Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from functools import partial
 from typing import Final
 
@@ -13,9 +13,9 @@ from ottla.analytics.database import identifier
 from ottla.analytics.postgres.catalog.definitions import STATEMENTS
 from ottla.analytics.postgres.dialect.builder import Values
 from ottla.analytics.postgres.dialect.names import table_name, with_column_names
-from ottla.analytics.postgres.dialect.stars import has_unknown_order, outline, with_listed_columns
+from ottla.analytics.postgres.dialect.stars import has_unknown_order, outline, uses_shared_columns, with_join_columns
 from ottla.analytics.postgres.dialect.translation import translate
-from ottla.analytics.postgres.errors import unsupported
+from ottla.analytics.postgres.errors import PostgresError, unsupported
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.statements.tokens import substitute
 from ottla.analytics.postgres.statements.trees import Node, Parser, find, nodes, transform
@@ -54,6 +54,8 @@ class Translator:
         self._ask_catalog = ask_catalog
         self._recent: dict[str, _Translation] = {}
         self._recent_size = 0
+        self._is_describing = False
+        """Whether the query is a part of another, whose translation needs its columns."""
 
     def translate(self, query: str, arguments: Sequence[Argument]) -> tuple[str, dict[str, object]]:
         """Return the query for DuckDB, and the values of the parameters that it uses."""
@@ -69,41 +71,70 @@ class Translator:
             tree = transform(tree, partial(with_column_names, source=text))
             answered = self._with_join_columns(self._with_server_values(tree, query, arguments), arguments)
             translation = self._translation(prefix[0], answered, Values(values))
-            if answered is tree:
+            if answered is tree and not self._is_describing:
                 self._remember(text, translation)
         else:
             self._remember(text, translation)
         return translation.text, {number: values[number] for number in translation.parameters}
 
     def _translation(self, prefix: str, tree: Node, values: Values) -> _Translation:
-        tree = translate(tree, self._parser, values)
+        tree = translate(tree, self._parser, values, self._columns_of_topic)
         text = prefix + self._parser.text(tree)
         parameters = {parameter["identifier"] for parameter in find(tree, "VALUE_PARAMETER")}
         size = len(text) + len(str(values.read))
         return _Translation(text=text, parameters=parameters, compiled=values.read, size=size)
 
     def _with_join_columns(self, tree: Node, arguments: Sequence[Argument]) -> Node:
-        """List the columns of the stars that need it. Return the same tree if there is none."""
+        """Apply ``with_join_columns`` to each SELECT that may need it. Return the same tree if none does."""
+        is_changed = False
 
-        def described(query: Node) -> list[str]:
-            return [field.name for field in self._describe(self._parser.text(query), arguments)]
+        def needs_types(node: Node) -> bool:
+            # For the parts too, a chain of CTEs would take exponential time.
+            return not self._is_describing and uses_shared_columns(node)
 
-        def names_of(select: Node, table: Node) -> list[str]:
-            scope = {"cte_map": {"map": _visible_ctes(tree, _locations(select["from_table"]))}}
-            alone = self._parser.query("SELECT *") | scope | {"from_table": table}
-            name = table_name(table)
-            try:
-                if not name:
-                    return described(alone)
-                star = self._parser.query(f"SELECT {identifier(name)}.*")
-                return described(star | scope | {"from_table": select["from_table"]})
-            except duckdb.BinderException:  # It refers to an outer query, or DuckDB cannot qualify WITH ORDINALITY.
-                return described(transform(alone, partial(outline, parser=self._parser)))
+        def joined(node: Node) -> Node:
+            nonlocal is_changed
+            fields_of = partial(self._fields_of, tree, node, arguments)
+            result = node
+            if has_unknown_order(node):
+                result = with_join_columns(node, self._parser, fields_of)
+            elif needs_types(node):
+                with suppress(duckdb.BinderException, duckdb.CatalogException, PostgresError):  # The query reports it.
+                    result = with_join_columns(node, self._parser, fields_of)
+            is_changed |= result is not node
+            return result
 
-        def listed(node: Node) -> Node:
-            return with_listed_columns(node, self._parser, partial(names_of, node)) if has_unknown_order(node) else node
+        if not any(has_unknown_order(node) or needs_types(node) for node in nodes(tree)):
+            return tree
+        changed = transform(tree, joined)
+        return changed if is_changed else tree
 
-        return transform(tree, listed) if any(map(has_unknown_order, nodes(tree))) else tree
+    def _fields_of(self, tree: Node, select: Node, arguments: Sequence[Argument], table: Node) -> list[Field]:
+        """Return the columns of a table, in a SELECT of the query ``tree``."""
+        scope = {"cte_map": {"map": _visible_ctes(tree, _locations(select["from_table"]))}}
+        alone = self._parser.query("SELECT *") | scope | {"from_table": table}
+        name = table_name(table)
+        try:
+            if not name:
+                return self._described(alone, arguments)
+            star = self._parser.query(f"SELECT {identifier(name)}.*")
+            return self._described(star | scope | {"from_table": select["from_table"]}, arguments)
+        except duckdb.BinderException:  # It refers to an outer query, or DuckDB cannot qualify WITH ORDINALITY.
+            return self._described(transform(alone, partial(outline, parser=self._parser)), arguments)
+
+    def _columns_of_topic(self, table: Node) -> list[str]:
+        try:
+            return [field.name for field in self._described(self._parser.query("SELECT *") | {"from_table": table}, ())]
+        except duckdb.CatalogException:  # It is a CTE.
+            return []
+
+    def _described(self, query: Node, arguments: Sequence[Argument]) -> list[Field]:
+        was_describing = self._is_describing
+        self._is_describing = True
+        try:
+            return self._describe(self._parser.text(query), arguments)
+        finally:
+            self._is_describing = was_describing
 
     def _with_server_values(self, tree: Node, query: str, arguments: Sequence[Argument]) -> Node:
         """Replace each call such as ``version()`` by the catalog's answer. Return the same tree if there is none."""

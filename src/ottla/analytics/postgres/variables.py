@@ -4,7 +4,7 @@ import re
 import shlex
 import zoneinfo
 from collections.abc import Mapping, Sequence
-from datetime import UTC, tzinfo
+from datetime import UTC, datetime, tzinfo
 from functools import cache
 from typing import Final
 
@@ -77,7 +77,8 @@ class Assignments(Struct, frozen=True):
 class Variables:
     """The values of one session. Those of the startup message are its defaults."""
 
-    def __init__(self, settings: GatewaySettings, startup: Mapping[str, str]) -> None:
+    def __init__(self, settings: GatewaySettings, startup: Mapping[str, str], gateway_start: datetime) -> None:
+        self.gateway_start = gateway_start
         self.assignments = Assignments()
         self._timeout_ms_max = settings.statement_timeout_ms
         self._defaults = {variable.name: variable.default for variable in _TABLE}

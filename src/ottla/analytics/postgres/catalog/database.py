@@ -139,7 +139,8 @@ class Catalog:
         variables = self._variables.all()
         banner = f"PostgreSQL {variables['server_version']} (Ottla {__version__}, DuckDB {duckdb.__version__})"
         self._database.execute(f"SET TimeZone = {literal(variables['TimeZone'])}")
-        self._load("_session", [(variables["session_authorization"], DATABASE, self._process_id, banner)])
+        start = self._variables.gateway_start.isoformat()
+        self._load("_session", [(variables["session_authorization"], DATABASE, self._process_id, banner, start)])
         self._load("_pg_settings", list(variables.items()))
         self._load("_own_relations", [_own_relation(name, oid) for name, oid in RELATION_OIDS.items()])
         self._load("_types", [_type_row(pg_type) for pg_type in TYPES.values()])

@@ -10,7 +10,7 @@ CREATE TABLE _columns (relation UINTEGER, number INT2, column_name TEXT, type_oi
 CREATE TABLE _types (
     oid UINTEGER, array_oid UINTEGER, element_oid UINTEGER, name TEXT, sql_name TEXT, length INT2, category TEXT
 );
-CREATE TABLE _session (user_name TEXT, database_name TEXT, process_id INT4, banner TEXT);
+CREATE TABLE _session (user_name TEXT, database_name TEXT, process_id INT4, banner TEXT, gateway_start TIMESTAMPTZ);
 CREATE TABLE _pg_settings (name TEXT, setting TEXT);
 
 CREATE TYPE _char AS ENUM (SELECT '' UNION ALL SELECT chr(range::INT4) FROM range(33, 127));
@@ -115,6 +115,7 @@ CREATE MACRO "session_user"() AS (SELECT user_name FROM _session);
 CREATE MACRO "user"() AS (SELECT user_name FROM _session);
 CREATE MACRO pg_get_userbyid(id) AS (SELECT user_name FROM _session);
 CREATE MACRO pg_backend_pid() AS (SELECT process_id FROM _session);
+CREATE MACRO pg_postmaster_start_time() AS (SELECT gateway_start FROM _session);
 CREATE MACRO pg_is_in_recovery() AS false;
 CREATE MACRO pg_encoding_to_char(id) AS 'UTF8';
 CREATE MACRO pg_advisory_unlock_all() AS '';

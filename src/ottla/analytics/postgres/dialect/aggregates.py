@@ -7,13 +7,14 @@ from ottla.analytics.postgres.statements.trees import Node, arguments_of, rename
 
 # The type of the result depends on that of the argument.
 _BY_ARGUMENT: Final = ("sum", "avg")
+_SPREADS: Final = ("stddev", "stddev_pop", "stddev_samp", "variance", "var_pop", "var_samp")
 # If one of these sums of squares is 0, DuckDB returns NaN, and PostgreSQL NULL.
 _DIVISORS: Final = {
     "corr": ("regr_sxx", "regr_syy"),
     "regr_slope": ("regr_sxx", "regr_sxx"),
     "regr_intercept": ("regr_sxx", "regr_sxx"),
 }
-_COLLECTING: Final = ("array_agg", "string_agg")
+_COLLECTING: Final = ("array_agg", "string_agg", "json_agg", "jsonb_agg")
 _RENAMED: Final = {"every": "bool_and"}
 
 
@@ -30,14 +31,15 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
         call = call | {"order_bys": template["order_bys"]}
     if name in _BY_ARGUMENT and len(arguments) == 1:
         return _sum_or_mean(name, call, builder)
+    if name in _SPREADS and len(arguments) == 1:
+        return builder.call("_spread", call, _of_argument_type(call))
     if name in _DIVISORS:
         return builder.call("_unless_constant", call, *(renamed(call, divisor) for divisor in _DIVISORS[name]))
     if name in _RENAMED:
         return renamed(call, _RENAMED[name])
     if name in ("json_agg", "jsonb_agg") and len(arguments) == 1:
-        documents = with_arguments(renamed(call, "array_agg"), [builder.call("to_json", arguments[0])])
-        first = renamed(call, "first") | {"distinct": False}
-        return _of_family(name, builder.call("_json_agg", documents, first), builder)
+        documents = builder.apply("[pg.to_json(_value) FOR _value IN $0]", renamed(call, "array_agg"))
+        return _of_family(name, builder.call("_json_agg", documents, _of_argument_type(call)), builder)
     if name in ("json_object_agg", "jsonb_object_agg") and len(arguments) == 2:
         pair = builder.call("_json_member", *arguments)
         members = with_arguments(renamed(call, "string_agg"), [pair, builder.string(", ")])
@@ -57,7 +59,7 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
 
 def _sum_or_mean(name: str, call: Node, builder: Builder) -> Node:
     [argument] = arguments_of(call)
-    typed = renamed(call, "first") | {"distinct": False}  # Only its type is used.
+    typed = _of_argument_type(call)
     # A month and 30 days are not distinct, but their summands would be.
     if call["distinct"] or is_unpacked(argument):
         return builder.call(f"_{name}", call, typed)
@@ -65,6 +67,11 @@ def _sum_or_mean(name: str, call: Node, builder: Builder) -> Node:
         return builder.call("_sum", with_arguments(call, [builder.convert("_summand", argument)]), typed)
     summands = with_arguments(call, [builder.convert("_interval_summand", argument)])
     return builder.call("_mean", call, typed, renamed(summands, "sum"), renamed(summands, "count"))
+
+
+def _of_argument_type(call: Node) -> Node:
+    """Return an aggregate that has the type of a call's argument. Its value is not used."""
+    return renamed(call, "first") | {"distinct": False}
 
 
 def _of_family(name: str, document: Node, builder: Builder) -> Node:

@@ -1,15 +1,11 @@
 """Builds the expressions of a translation."""
 
 from collections.abc import Container, Mapping
-from typing import Final
 
 from ottla.analytics.postgres.dialect.functions import with_macro_names
 from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.statements.trees import Node, Parser, constant_text, is_parameter, nodes, with_arguments
 from ottla.analytics.postgres.values.arrays import parse_array
-
-# These are not constant, although their arguments can be.
-_VARYING: Final = ("count_star", "count", "sum", "avg", "min", "max", "random")
 
 
 class Values:
@@ -82,6 +78,17 @@ class Builder:
             node = node["child"]
         return self._values.get(node["identifier"]) if is_parameter(node) else constant_text(node)
 
+    def is_foldable(self, node: Node) -> bool:
+        """Return True for an expression such as ``1 + 1``, which DuckDB accepts where it requires a constant."""
+        functions = set()
+        for part in nodes(node):
+            is_column = not part.get("column_names", ["_operand_"])[0].startswith("_operand_")
+            if is_column or part.get("class") in ("STAR", "SUBQUERY", "WINDOW", "POSITIONAL_REFERENCE"):
+                return False
+            if "function_name" in part:
+                functions.add(part["function_name"].lower())
+        return not functions or functions.isdisjoint(self.parser.varying_functions)
+
     def required_text(self, node: Node, role: str) -> str | None:
         """Return the text of an argument that must be known during the translation, or None for NULL."""
         value = self.value(node)
@@ -95,16 +102,6 @@ def is_constant(node: Node) -> bool:
     while node["class"] == "CAST":
         node = node["child"]
     return node["class"] in ("CONSTANT", "PARAMETER")
-
-
-def is_foldable(node: Node) -> bool:
-    """Return True for an expression such as ``1 + 1``, which DuckDB accepts where it requires a constant."""
-    return not any(
-        part.get("class") in ("STAR", "SUBQUERY", "WINDOW", "POSITIONAL_REFERENCE")
-        or part.get("function_name") in _VARYING
-        or not part.get("column_names", ["_operand_"])[0].startswith("_operand_")
-        for part in nodes(node)
-    )
 
 
 def is_unpacked(node: Node) -> bool:

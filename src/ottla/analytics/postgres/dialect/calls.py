@@ -6,7 +6,7 @@ from functools import partial
 from typing import Final
 
 from ottla.analytics.postgres.dialect import patterns, templates
-from ottla.analytics.postgres.dialect.builder import Builder, is_constant, is_foldable, is_unpacked, string_literal
+from ottla.analytics.postgres.dialect.builder import Builder, is_constant, is_unpacked, string_literal
 from ottla.analytics.postgres.dialect.casts import translate_cast, with_typed_literals
 from ottla.analytics.postgres.dialect.functions import is_defined
 from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, QUANTIFIERS, SPELLINGS
@@ -20,6 +20,7 @@ _SYNONYMS: Final = {
     **{spelled: operator for operator, spelled in SPELLINGS.items()},
     "substr": "substring",
     "ceiling": "ceil",
+    "pow": "power",
     "btrim": "trim",
     "row_to_json": "to_json",
     "char_length": "length",
@@ -91,7 +92,7 @@ def _make_interval(call: Node, builder: Builder) -> Node:
 
 def _rounding(name: str, builder: Builder, arguments: list[Node]) -> Node | None:
     match arguments:
-        case [number, places] if is_foldable(places):
+        case [number, places] if builder.is_foldable(places):
             return builder.call(name, number, places, in_place_from=1)
         case [number, places]:
             return builder.call(f"_{name}_by_row", number, places)

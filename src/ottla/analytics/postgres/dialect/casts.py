@@ -19,11 +19,12 @@ _LOCAL_TIMES: Final = ("date", "timestamp", "timestamp_s", "timestamp_ms")
 _INSTANTS: Final = ("timestamptz", "timestamp with time zone")
 _ROUNDED: Final = {ROUNDED_PREFIX + name: name for name in ("timestamp", "timestamptz")}
 _FRACTION: Final = re.compile(r"-?\d{0,19}\.\d{1,18}")
-# A time with an offset or a word behind it, and a date that does not start with its year.
+# A time with an offset or a word behind it, a date that does not start with its year, and digits beyond microseconds.
 _UNUSUAL_TIME: Final = re.compile(
     r"\d{4}-\d+-\d+[ T]\d+:[\d:.]+ ?(?!Z$)[A-Za-z+-][\w:+-]*|\d\d?[/.-]\d\d?[/.-]\d+( .*)?"
+    r"|[\d T:-]+:\d\d\.\d{7,}Z?"
 )
-_PLAIN_TIME: Final = re.compile(r"\d{4}-\d+-\d+([ T][\d:.]+Z?)?")
+_PLAIN_TIME: Final = re.compile(r"\d{4}-\d+-\d+([ T][\d:]+(\.\d{1,6})?Z?)?")
 _HEXADECIMAL: Final = re.compile(r"\\x(?:[0-9a-fA-F]{2})*")
 # Numbers with units, and then perhaps a time of day. PostgreSQL has more forms, some of which DuckDB misreads.
 _INTERVAL: Final = re.compile(
@@ -129,14 +130,14 @@ def _source(child: Node, type_name: str, builder: Builder) -> Node:
         return child
     if type_name in _INTEGERS and not str(constant_text(child)).isdecimal():
         return builder.call("_for_integer", child)
-    if type_name in ("bytea", "time") or (type_name == "json" and not is_constant(child)):
+    if type_name in ("bytea", "time", "timestamp") or (type_name == "json" and not is_constant(child)):
         return builder.call(f"_for_{type_name}", child)
     if type_name in _DECIMALS:
         return builder.call("_for_decimal", child)
     if type_name in _LOCAL_TIMES:
         return builder.call("_for_local_time", child)
     if type_name in _INSTANTS:
-        return builder.call("_for_instant", child)
+        return builder.call("_for_timestamptz", child)
     return child
 
 

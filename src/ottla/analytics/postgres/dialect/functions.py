@@ -5,7 +5,7 @@
 
 A call takes the first form whose kinds of types match, and DuckDB's own function if none does. A body is in DuckDB's
 SQL, and ``pg.name(...)`` calls another definition. Names that start with an underscore are only for the translation.
-``Macros`` fills in ``{{places}}`` and ``{{own_names}}``, which depend on the data.
+``Macros`` fills in ``{{places}}``, ``{{inexact}}`` and ``{{own_names}}``, which depend on the data.
 
 The types are known only when DuckDB binds the query. Its overloads of macros choose by the cost of casts, which is
 ambiguous. So a constant expression numbers the form, and ``from_json`` makes a type of that number, such as
@@ -29,7 +29,7 @@ PLACES: Final = (18, 12, 6)
 """The decimal places that a quotient or a mean can have, of 38 digits."""
 
 _PREFIX: Final = "_postgres_"
-_SETTING: Final = re.compile(r"\{\{(places|own_names)\}\}")
+_SETTING: Final = re.compile(r"\{\{(places|inexact|own_names)\}\}")
 _INT4: Final = "U?TINYINT|U?SMALLINT|INTEGER"
 _INTEGER: Final = f"{_INT4}|UINTEGER|BIGINT"
 _NUMERIC: Final = r"DECIMAL\(\d+,\d+\)|U?HUGEINT|UBIGINT"
@@ -44,6 +44,7 @@ _KINDS: Final = {
     "long_whole": r"DECIMAL\(\d+,(\d|1[0-7])\)",
     "real": "FLOAT",
     "float": "FLOAT|DOUBLE",
+    "inexact": "{{inexact}}",
     "number": f"{_INTEGER}|{_NUMERIC}|FLOAT|DOUBLE",
     "boolean": "BOOLEAN",
     "text": "VARCHAR",
@@ -78,7 +79,7 @@ class Macros:
     def __init__(self, execute: Callable[[str], object]) -> None:
         self._execute = execute
         self._created: dict[str, str] = {}
-        self._settings = {"places": str(PLACES[0]), "own_names": _own_names(FieldNames())}
+        self._settings = {"places": str(PLACES[0]), "inexact": "DOUBLE", "own_names": _own_names(FieldNames())}
 
     def create_for(self, text: str) -> None:
         for macro in _needed_by(text):
@@ -87,9 +88,10 @@ class Macros:
                 self._execute(statement)
                 self._created[macro] = statement
 
-    def use_places(self, places: int) -> None:
-        """Choose one of ``PLACES``, from the next ``create_for`` on."""
+    def use_numbers(self, places: int = PLACES[0], *, keeps_doubles: bool = False) -> None:
+        """Choose one of ``PLACES``, and whether ``sqrt`` and the like give doubles, from the next ``create_for`` on."""
         self._settings["places"] = str(places)
+        self._settings["inexact"] = "none" if keeps_doubles else "DOUBLE"
 
     def has_places(self, text: str) -> bool:
         return any("{{places}}" in _statements()[macro] for macro in _needed_by(text))

@@ -9,7 +9,7 @@ from decimal import Decimal
 from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
-from ottla.analytics.postgres.dialect.names import has_star
+from ottla.analytics.postgres.dialect.names import has_star, item_name
 from ottla.analytics.postgres.dialect.rows import joined
 from ottla.analytics.postgres.dialect.spelling import SPELLINGS
 from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
@@ -68,8 +68,8 @@ def with_jsonb_operands(node: Node, builder: Builder, *, keeps_casts: bool) -> N
             return node | {"left": _as_jsonb(left, builder), "right": _as_jsonb(right, builder)}
         case {"class": "WINDOW", "orders": orders}:
             return node | {"orders": [_sortable_key(order, builder) for order in orders]}
-        case {"order_bys": {"orders": [_, *_] as orders} as modifier}:
-            return node | {"order_bys": modifier | {"orders": [_sortable_key(order, builder) for order in orders]}}
+        case {"order_bys": {"orders": [_, *_]}}:
+            return _with_sortable_aggregate(node, builder)
         case {"type": "SELECT_NODE" | "SET_OPERATION_NODE"}:
             return _with_sortable_keys(node, builder)
     return node
@@ -91,11 +91,12 @@ def _without_normalizing(call: Node, builder: Builder) -> Node | None:
     takes_path = name in (SPELLINGS["#>"], SPELLINGS["#>>"])
     if not takes_path and (name not in (SPELLINGS["->"], "->>") or string_literal(operand) is None):
         return None
-    extraction = with_arguments(renamed(call, SPELLINGS["#>" if takes_path else "->"]), [document, operand])
-    if not takes_path and not str(string_literal(operand)).startswith("$"):
-        extraction = parser.expression("json_field_value($document, $key)", document=document, key=operand)
-    template = "json_value_text($member::jsonb)" if name in ("->>", SPELLINGS["#>>"]) else "$member::jsonb"
-    return parser.expression(template, member=extraction | {"alias": ""})
+    if takes_path or str(string_literal(operand)).startswith("$"):
+        member = with_arguments(renamed(call, SPELLINGS["#>" if takes_path else "->"]), [document, operand])
+    else:
+        member = parser.expression("json_field_value($document, $key)", document=document, key=operand)
+    template = "json_normalized_text($member)" if name in ("->>", SPELLINGS["#>>"]) else "$member::jsonb"
+    return parser.expression(template, member=member | {"alias": ""})
 
 
 def _containment(document: Node, wanted: object, builder: Builder) -> Node | None:
@@ -158,6 +159,13 @@ def _sortable_key(order: Node, builder: Builder) -> Node:
     return order | {"expression": _sortable(order["expression"], builder)}
 
 
+def _with_sortable_aggregate(call: Node, builder: Builder) -> Node:
+    if call["distinct"] and (arguments := arguments_of(call)):  # The key must equal an argument.
+        call = with_arguments(call, [_sortable(arguments[0], builder), *arguments[1:]])
+    orders = [_sortable_key(order, builder) for order in call["order_bys"]["orders"]]
+    return call | {"order_bys": call["order_bys"] | {"orders": orders}}
+
+
 def _with_sortable_keys(query: Node, builder: Builder) -> Node:
     """Check each key of ORDER BY: in the select list if it names a column of the result, and otherwise in its place."""
     modifiers = []
@@ -178,7 +186,7 @@ def _with_sortable_column(query: Node, key: Node, builder: Builder) -> Node | No
         first = _with_sortable_column(query["children"][0], key, builder)
         return first and query | {"children": [first, *query["children"][1:]]}
     items = list(query.get("select_list", ()))
-    names = [(item["alias"] or item.get("column_names", [""])[-1]).lower() for item in items]
+    names = [item_name(item).lower() for item in items]
     match key:
         case {"class": "STAR", "columns": True, "expr": None}:  # ORDER BY ALL
             return query | {"select_list": [_sortable_item(item, builder) for item in items]}
@@ -198,4 +206,4 @@ def _with_sortable_column(query: Node, key: Node, builder: Builder) -> Node | No
 
 
 def _sortable_item(item: Node, builder: Builder) -> Node:
-    return _sortable(item | {"alias": item["alias"] or item.get("column_names", [""])[-1]}, builder)
+    return _sortable(item | {"alias": item_name(item)}, builder)

@@ -79,17 +79,30 @@ def _references_to(select: Node, tree: Node) -> Iterator[str]:
                 yield name
 
 
+def item_name(item: Node) -> str:
+    """Return the name of a select item after ``with_column_names``. That of a star or a position is empty."""
+    return str(item["alias"] or item.get("column_names", [""])[-1])
+
+
 def table_name(table: Node) -> str:
     return str(table["alias"] or table.get("table_name", ""))
 
 
+def defined_names(tree: Node) -> set[str]:
+    """Return the new names that a query gives to columns, in lower case."""
+    lists = (node.get(key, ()) for node in nodes(tree) for key in ("column_name_alias", "aliases"))
+    listed = {name.lower() for names in lists for name in names}
+    return listed.union(*map(_new_aliases, find(tree, "SELECT_NODE")))
+
+
 def reused_aliases(tree: Node) -> set[str]:
-    """Return the aliases that their own SELECT refers to. That of ``sum(price) AS price`` is also a column."""
-    aliases = set()
-    for select in find(tree, "SELECT_NODE"):
-        defined = {item["alias"].lower() for item in select["select_list"] if item["alias"].lower() not in _names(item)}
-        aliases |= defined & _names(select)
-    return aliases
+    """Return the aliases that their own SELECT refers to."""
+    return {alias for select in find(tree, "SELECT_NODE") for alias in _new_aliases(select) & _names(select)}
+
+
+def _new_aliases(select: Node) -> set[str]:
+    """Return the aliases of a SELECT. That of ``sum(price) AS price`` is also a column, so it is left out."""
+    return {item["alias"].lower() for item in select["select_list"] if item["alias"].lower() not in _names(item)}
 
 
 def _names(tree: Node) -> set[str]:

@@ -1,10 +1,11 @@
 """Functions that return sets of rows, in a select list and in FROM. Their definitions return lists."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from collections.abc import Set as AbstractSet
 from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder
+from ottla.analytics.postgres.dialect.names import defined_names, item_name
 from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX
 from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.statements.trees import (
@@ -37,17 +38,45 @@ TABLE_FUNCTIONS: Final = (*_LISTS, *_PAIRS, *_SCALARS)
 _NESTING_MAX: Final = 20
 
 
-def with_sets(node: Node, builder: Builder, *, names: AbstractSet[str]) -> Node:
+def with_sets(node: Node, builder: Builder, *, names: AbstractSet[str], keeps_json_each: bool) -> Node:
     """Translate the set-returning functions of a SELECT or a table, before their arguments are translated.
 
-    ``names`` are those of the query's columns, and ``*``. If it uses one that only DuckDB has, the function keeps it.
+    ``names`` are those of the query's columns.
     """
     match node:
         case {"type": "SELECT_NODE", "select_list": items}:
             return node | {"select_list": [_rows(item, builder) | {"alias": item["alias"]} for item in items]}
-        case {"type": "TABLE_FUNCTION"}:
+        case {"type": "TABLE_FUNCTION"} if not (keeps_json_each and _is_json_each(node)):
             return _table(node, builder, names)
     return node
+
+
+def needs_duckdb_json_each(tree: Node, columns_of: Callable[[Node], Iterable[str]]) -> bool:
+    """Return True if a query uses a column of ``json_each`` that only DuckDB has, such as ``id`` or ``type``.
+
+    Another table's column of that name comes first. ``columns_of`` returns the names in a topic.
+    """
+    aliases = {
+        (table["alias"] or "json_each").lower() for table in find(tree, "TABLE_FUNCTION") if _is_json_each(table)
+    }
+    if not aliases:
+        return False
+    unqualified = set()
+    for column in find(tree, "COLUMN_REF"):
+        *qualifiers, name = map(str.lower, column["column_names"])
+        if name in _DUCKDB_PAIR_COLUMNS and not qualifiers:
+            unqualified.add(name)
+        elif name in _DUCKDB_PAIR_COLUMNS and qualifiers[-1] in aliases:
+            return True
+    unqualified -= defined_names(tree)
+    for table in find(tree, "BASE_TABLE"):
+        if unqualified:
+            unqualified -= {name.lower() for name in columns_of(table)}
+    return bool(unqualified)
+
+
+def _is_json_each(table: Node) -> bool:
+    return bool(table["function"]["function_name"].lower() == "json_each")
 
 
 def with_element_references(tree: Node, builder: Builder) -> Node:
@@ -84,7 +113,7 @@ def _other_names(node: Node) -> Iterator[Node]:
     keys = list(node.get("group_expressions", ()))
     for modifier in node.get("modifiers", ()):
         keys += [order["expression"] for order in modifier.get("orders", ())] + modifier.get("distinct_on_targets", [])
-    results = {(item["alias"] or item.get("column_names", [""])[-1]).lower() for item in node.get("select_list", ())}
+    results = {item_name(item).lower() for item in node.get("select_list", ())}
     for key in keys:
         if key["class"] == "COLUMN_REF" and (not results or key["column_names"][-1].lower() in results):
             yield key
@@ -115,8 +144,7 @@ def _table(table: Node, builder: Builder, names: AbstractSet[str]) -> Node:
     arguments = arguments_of(call)
     alias = table["alias"] or name
     columns = table["column_name_alias"]
-    keeps_columns = name == "json_each" and "*" not in names and not names.isdisjoint(_DUCKDB_PAIR_COLUMNS)
-    if name in _PAIRS and len(arguments) == 1 and not keeps_columns:
+    if name in _PAIRS and len(arguments) == 1:
         if table["with_ordinality"] == "WITH_ORDINALITY":
             raise unsupported(f"{name}() WITH ORDINALITY")
         items = f"unnest(json_keys_to_array(_document)) AS key, {_PAIRS[name]} AS value"

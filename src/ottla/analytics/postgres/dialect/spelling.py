@@ -14,6 +14,7 @@ CALL_PREFIX: Final = "called_"
 QUANTIFIERS: Final = {"any": "any_pattern", "some": "any_pattern", "all": "each_pattern"}
 # For timestamp(2), DuckDB would keep three digits. With a time zone, it takes no precision.
 ROUNDED_PREFIX: Final = "rounded_"
+_WITH_PRECISION: Final = ("timestamp", "timestamptz", "char", "character")
 _LIKE: Final = ("like", "ilike", "~~", "~~*", "!~~", "!~~*")
 _OPERATOR_FUNCTIONS: Final = ("regexp_matches", "regexp_full_match")
 _ONLY_DUCKDB_RESERVES: Final = (
@@ -25,7 +26,7 @@ _BEFORE_OPERAND: Final = ("select", "by", "where", "and", "or", "limit", ",", "(
 
 def respell(tokens: list[Token]) -> list[Token]:
     """Return tokens that DuckDB can parse. Only ``translate`` makes the result executable."""
-    tokens = list(_with_whole_operators(tokens))
+    tokens = _with_literal_casts(list(_with_whole_operators(tokens)))
     words = [*(token.word for token in tokens), "", "", "", ""]
     changes: dict[int, str] = {}
     callers = [""]  # The word before each open parenthesis.
@@ -37,7 +38,7 @@ def respell(tokens: list[Token]) -> list[Token]:
         elif ahead[0] == ")" and len(callers) > 1:
             callers.pop()
         is_type = previous == "::" or (previous == "as" and callers[-1] in ("cast", "try_cast"))
-        found = _type(words[index : index + 7]) if is_type or ahead[1].startswith("'") else _expression(ahead, previous)
+        found = _type(words[index : index + 8]) if is_type or ahead[1].startswith("'") else _expression(ahead, previous)
         if ahead[0] in SPELLINGS and previous not in _BEFORE_OPERAND:
             found = {0: SPELLINGS[ahead[0]]}
         if previous in _LIKE and ahead[0] in QUANTIFIERS and ahead[2] in ("select", "values", "with"):
@@ -75,6 +76,24 @@ def _with_whole_operators(tokens: list[Token]) -> Iterator[Token]:
         yield Token(pending)
 
 
+def _with_literal_casts(tokens: list[Token]) -> list[Token]:
+    """Write ``timestamp(2) '...'`` as ``CAST('...' AS timestamp(2))``, so that the rules of casts apply."""
+    words = [token.word for token in tokens]
+    changed = list(tokens)
+    for start in reversed(range(len(tokens))):
+        match words[start : start + 8]:
+            case [name, "(", _, ")", "with" | "without", "time", "zone", text] if name in _WITH_PRECISION:
+                end = start + 7
+            case [name, "(", _, ")", text, *_] if name in _WITH_PRECISION:
+                end = start + 4
+            case _:
+                continue
+        if text.startswith(("'", "e'", "$")):
+            opening = [Token(" CAST"), Token("("), tokens[end], Token(" AS ")]
+            changed[start : end + 1] = [*opening, *tokens[start:end], Token(") ")]
+    return changed
+
+
 def _closing(words: list[str], opening: int) -> int:
     """Return the index of the matching parenthesis."""
     depths = accumulate((word == "(") - (word == ")") for word in words[opening:])
@@ -88,13 +107,23 @@ def _type(words: list[str]) -> dict[int, str]:
             return {0: "DOUBLE"}
         case ["char" | "character", "(", *_]:
             return {0: "bpchar"}
+        case ["char" | "character", following, *_] if following.startswith("'"):
+            return {0: "bpchar"}  # A literal has any length.
         case ["char" | "character", following, *_] if following not in ("(", "varying"):
             return {0: "bpchar(1)"}
-        case ["timestamp", "(", _, ")", "with", "time", "zone"]:
+        case ["timestamp", "(", _, ")", "with", "time", "zone", *_]:
             return {0: f"{ROUNDED_PREFIX}timestamptz", 4: "", 5: "", 6: ""}
-        case ["timestamp", "(", "1" | "2" | "4" | "5", ")", "without", "time", "zone"]:
+        # DuckDB has these precisions too, so an array can have them.
+        case ["timestamp", "(", "0" | "3" | "6", ")", *rest] if rest[:1] == ["["] or rest == [
+            "without",
+            "time",
+            "zone",
+            "[",
+        ]:
+            return {}
+        case ["timestamp", "(", _, ")", "without", "time", "zone", *_]:
             return {0: f"{ROUNDED_PREFIX}timestamp", 4: "", 5: "", 6: ""}
-        case ["timestamp", "(", "1" | "2" | "4" | "5", *_] | ["timestamptz", "(", *_]:
+        case ["timestamp" | "timestamptz", "(", *_]:
             return {0: ROUNDED_PREFIX + words[0]}
     return {}
 

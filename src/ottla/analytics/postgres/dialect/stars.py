@@ -1,20 +1,27 @@
-"""The columns of ``SELECT *``, where DuckDB has another order or other names."""
+"""The columns of ``SELECT *`` and of joins, where DuckDB has another order, other names or other types."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from itertools import count
-from typing import NamedTuple
+from typing import Final, NamedTuple
 
 from ottla.analytics.database import identifier
-from ottla.analytics.postgres.dialect.names import has_star, table_name
+from ottla.analytics.postgres.dialect.names import has_star, item_name, table_name
 from ottla.analytics.postgres.errors import unsupported
-from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, with_arguments
+from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, nodes, transform, with_arguments
+from ottla.analytics.postgres.values.types import Field
+
+# Of two types in a row, the later is their common type.
+_WIDER_TYPES: Final = (("int2", "int4", "int8", "numeric", "float4", "float8"), ("date", "timestamp", "timestamptz"))
 
 
 class _Column(NamedTuple):
     name: str
     expression: str
+    type: str
     is_shared: bool = False
+    needs_cast: bool = False
+    """Whether the sides that share it differ in type. DuckDB gives it the type of one side."""
 
 
 def with_star_columns(node: Node, parser: Parser, *, renames_values: bool) -> Node:
@@ -43,17 +50,35 @@ def has_unknown_order(node: Node) -> bool:
     return any(_is_natural(join) or join.get("using_columns") for join in joins)
 
 
-def with_listed_columns(select: Node, parser: Parser, names_of: Callable[[Node], list[str]]) -> Node:
-    """Replace the star of such a SELECT by its columns. ``names_of`` describes one of its tables."""
-    # GROUP BY finds a name, but no position. Only coalesce() gives a shared column the common type of both sides.
+def uses_shared_columns(node: Node) -> bool:
+    """Return True for a SELECT that may use a column of USING or of a NATURAL JOIN without naming its table."""
+    joins = list(_joins(node["from_table"])) if node.get("type") == "SELECT_NODE" else []
+    if not joins or any(join["join_type"] in ("SEMI", "ANTI") for join in joins):
+        return False
+    shared = {name.lower() for join in joins for name in join.get("using_columns", ())}
+    if shared and any(map(_is_plain_star, node["select_list"])):
+        return True
+    return any(map(_is_natural, joins)) or any(_name(column) in shared for column in _references(node))
+
+
+def with_join_columns(select: Node, parser: Parser, fields_of: Callable[[Node], list[Field]]) -> Node:
+    """Give shared columns the common type of their sides, and list the columns of a star if that is necessary.
+
+    ``fields_of`` describes one of the tables. Return the same node if nothing changes.
+    """
+    # GROUP BY finds a name, but no position.
     is_grouped = bool(select["group_expressions"])
-    columns = _columns(select["from_table"], names_of, count(1), is_grouped=is_grouped)
+    columns = _columns(select["from_table"], fields_of, count(1), is_grouped=is_grouped)
     counts = Counter(column.name.lower() for column in columns)
+    types = {column.name.lower(): column.type for column in columns if column.needs_cast}
+    if not types and not has_unknown_order(select):
+        return select
     items = []
-    for name, expression, is_shared in columns:
+    for name, expression, type_name, is_shared, needs_cast in columns:
         is_plain = counts[name.lower()] == 1 and (is_grouped or not is_shared)
-        items.append(identifier(name) if is_plain else f"{expression} AS {identifier(name)}")
-    return _expanded(select, ", ".join(items), parser)
+        value = identifier(name) if is_plain else expression
+        items.append(f"{value}::{type_name} AS {identifier(name)}" if needs_cast else f"{value} AS {identifier(name)}")
+    return _expanded(_with_casts(select, types, parser), ", ".join(items), parser)
 
 
 def outline(node: Node, parser: Parser) -> Node:
@@ -61,10 +86,7 @@ def outline(node: Node, parser: Parser) -> Node:
     null = parser.expression("NULL")
     match node:
         case {"type": "SELECT_NODE", "select_list": items}:
-            names = (item["alias"] or item.get("column_names", [""])[-1] for item in items)
-            items = [
-                item if has_star(item) else null | {"alias": name} for item, name in zip(items, names, strict=True)
-            ]
+            items = [item if has_star(item) else null | {"alias": item_name(item)} for item in items]
             return (
                 parser.query("SELECT 1")
                 | {"select_list": items}
@@ -81,28 +103,65 @@ def outline(node: Node, parser: Parser) -> Node:
 
 
 def _columns(
-    table: Node, names_of: Callable[[Node], list[str]], positions: Iterator[int], *, is_grouped: bool
+    table: Node, fields_of: Callable[[Node], list[Field]], positions: Iterator[int], *, is_grouped: bool
 ) -> list[_Column]:
     if table["type"] != "JOIN":
         qualifier = table_name(table)
-        return [
-            _Column(name, f"{identifier(qualifier)}.{identifier(name)}" if qualifier else f"#{position}")
-            for name, position in zip(names_of(table), positions, strict=False)
-        ]
-    left, right = (_columns(table[side], names_of, positions, is_grouped=is_grouped) for side in ("left", "right"))
+        columns = []
+        for field, position in zip(fields_of(table), positions, strict=False):
+            expression = f"{identifier(qualifier)}.{identifier(field.name)}" if qualifier else f"#{position}"
+            columns.append(_Column(field.name, expression, field.type.name))
+        return columns
+    left, right = (_columns(table[side], fields_of, positions, is_grouped=is_grouped) for side in ("left", "right"))
     on_left, on_right = ({column.name.lower(): column for column in side} for side in (left, right))
     candidates = on_left if _is_natural(table) else [name.lower() for name in table.get("using_columns", ())]
     shared = [name for name in candidates if name in on_left and name in on_right]
     template = "coalesce({0}, {1})"
     if is_grouped and table["join_type"] != "FULL":
         template = "{1}" if table["join_type"] == "RIGHT" else "{0}"
-    merged = [
-        _Column(
-            on_left[name].name, template.format(on_left[name].expression, on_right[name].expression), is_shared=True
-        )
-        for name in shared
-    ]
+    merged = [_shared(on_left[name], on_right[name], template) for name in shared]
     return merged + [column for column in left + right if column.name.lower() not in shared]
+
+
+def _shared(left: _Column, right: _Column, template: str) -> _Column:
+    column = left._replace(expression=template.format(left.expression, right.expression), is_shared=True)
+    for types in _WIDER_TYPES:
+        if left.type != right.type and left.type in types and right.type in types:
+            return column._replace(type=max(left.type, right.type, key=types.index), needs_cast=True)
+    return column._replace(needs_cast=left.needs_cast or right.needs_cast)
+
+
+def _with_casts(select: Node, types: Mapping[str, str], parser: Parser) -> Node:
+    """Cast the references to some columns, whose names are in lower case."""
+    locations = {column["query_location"] for column in _references(select)}
+
+    def cast(node: Node) -> Node:
+        if node.get("class") != "COLUMN_REF" or _name(node) not in types or node["query_location"] not in locations:
+            return node
+        return parser.expression(f"$column::{types[_name(node)]}", column=node | {"alias": ""})
+
+    changed = transform(_own_parts(select), cast)
+    pairs = zip(changed["select_list"], select["select_list"], strict=True)
+    return select | changed | {"select_list": [new | {"alias": item_name(old)} for new, old in pairs]}
+
+
+def _references(select: Node) -> list[Node]:
+    """Return the unqualified columns in the expressions of a SELECT. A key that is only a name needs no cast."""
+    keys = list(select["group_expressions"])
+    for modifier in select["modifiers"]:
+        keys += [order["expression"] for order in modifier.get("orders", ())] + modifier.get("distinct_on_targets", [])
+    parts = list(nodes(_own_parts(select), skip="subquery"))
+    keys += [key for part in parts if part.get("type") == "GROUPING_FUNCTION" for key in part["children"]]
+    columns = (part for part in parts if len(part.get("column_names", ())) == 1)
+    return [column for column in columns if not any(column is key for key in keys)]
+
+
+def _own_parts(select: Node) -> Node:
+    return {key: part for key, part in select.items() if key not in ("from_table", "cte_map")}
+
+
+def _name(column: Node) -> str:
+    return str(column["column_names"][-1]).lower()
 
 
 def _expanded(select: Node, columns: str, parser: Parser) -> Node:

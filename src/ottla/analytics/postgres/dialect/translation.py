@@ -1,6 +1,7 @@
 """Translates the tree of a query, node by node and children first."""
 
 import re
+from collections.abc import Callable, Iterable
 from typing import Final
 
 from ottla.analytics.postgres.dialect.aggregates import translate_aggregate
@@ -8,7 +9,6 @@ from ottla.analytics.postgres.dialect.builder import (
     Builder,
     Values,
     is_constant,
-    is_foldable,
     is_unpacked,
     string_literal,
 )
@@ -27,9 +27,9 @@ from ottla.analytics.postgres.dialect.jsonb import (
     with_jsonb_argument,
     with_jsonb_operands,
 )
-from ottla.analytics.postgres.dialect.names import has_star, refuse_names_that_differ_in_case, reused_aliases
+from ottla.analytics.postgres.dialect.names import has_star, item_name, refuse_names_that_differ_in_case, reused_aliases
 from ottla.analytics.postgres.dialect.rows import joined, with_compared_fields
-from ottla.analytics.postgres.dialect.sets import with_element_references, with_sets
+from ottla.analytics.postgres.dialect.sets import needs_duckdb_json_each, with_element_references, with_sets
 from ottla.analytics.postgres.dialect.stars import with_star_columns
 from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.statements.trees import (
@@ -47,14 +47,18 @@ _WIDE_DECIMALS: Final = ("/", "*", "sum", "avg", "round", "trunc", "numeric", "d
 _VALUES_COLUMN: Final = re.compile(r"col\d+")
 
 
-def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
+def translate(
+    tree: Node, parser: Parser, values: Values | None = None, columns_of: Callable[[Node], Iterable[str]] = lambda _: ()
+) -> Node:
     """Return the tree of a respelled query with PostgreSQL's meaning. Raises ``PostgresError`` for a refusal.
 
-    ``values`` are those of the parameters, by number. Name the columns first, with ``with_column_names``.
+    ``values`` are those of the parameters, by number, and ``columns_of`` returns the names in a topic.
+    Name the columns first, with ``with_column_names``.
     """
     builder = Builder(parser, values or Values({}), reused_aliases(tree))
     names = set(map(_name, nodes(tree)))
-    columns = {_name(node) for node in find(tree, "COLUMN_REF")} | ({"*"} if "star" in names else set())
+    columns = {_name(node) for node in find(tree, "COLUMN_REF")}
+    keeps_json_each = needs_duckdb_json_each(tree, columns_of)
     refuse_names_that_differ_in_case(tree)
     has_jsonb = any(map(is_jsonb, nodes(tree)))
     groups_jsonb = has_jsonb and any(map(may_group_by_jsonb, nodes(tree)))
@@ -66,7 +70,7 @@ def translate(tree: Node, parser: Parser, values: Values | None = None) -> Node:
         if arrays is not None:
             node = _with_one_dimension(node, builder, arrays)
         node = with_star_columns(node, parser, renames_values=renames_values)
-        node = with_sets(node, builder, names=columns)
+        node = with_sets(node, builder, names=columns, keeps_json_each=keeps_json_each)
         return with_jsonb_operands(node, builder, keeps_casts=groups_jsonb) if has_jsonb else node
 
     tree = transform(with_element_references(tree, builder), restructured)
@@ -99,7 +103,7 @@ def _array_names(tree: Node) -> set[str]:
                     found |= {item["alias"].lower() for item in items if _uses_array(item, names)}
                 case {"type": "SET_OPERATION_NODE", "children": [first, *others]}:
                     if any(_uses_array(query, names) for query in others):
-                        found |= {(item["alias"] or _name(item)).lower() for item in first.get("select_list", ())}
+                        found |= {item_name(item).lower() for item in first.get("select_list", ())}
                 case {"column_name_alias": [_, *_] as columns} | {"aliases": [_, *_] as columns}:
                     if "table_name" in node or _uses_array(node, names):
                         found |= {column.lower() for column in columns}
@@ -196,7 +200,7 @@ class _Translation:
             case "OPERATOR_COALESCE" | "ARRAY_CONSTRUCTOR", _:
                 return node | {"children": with_typed_literals(self._branches(operands), builder)}
             case "ARRAY_EXTRACT", [_, index] if not _is_plain_subscript(index):
-                return builder.call("_subscript", *operands, in_place_from=1 if is_foldable(index) else None)
+                return builder.call("_subscript", *operands, in_place_from=1 if builder.is_foldable(index) else None)
             case "ARRAY_SLICE", [array, *bounds] if len(bounds) == 2 and not all(map(_is_plain_subscript, bounds)):
                 # An empty list stands for a missing bound.
                 defaults = [builder.parser.expression(text) for text in ("1", "2147483647")]
@@ -225,11 +229,10 @@ class _Translation:
             return query
         columns = []
         for item in query["select_list"]:
-            alias = item["alias"] or item.get("column_names", [""])[-1]
             is_plain_star = item["class"] == "STAR" and not item["relation_name"]
             expression = item | {"alias": ""} | ({"columns": True} if is_plain_star else {})
             is_kept = (has_star(item) and not is_plain_star) or item.get("function_name") == "unnest"
-            columns.append(item if is_kept else self._narrowed(expression) | {"alias": alias})
+            columns.append(item if is_kept else self._narrowed(expression) | {"alias": item_name(item)})
         return query | {"select_list": columns}
 
     def _narrowed(self, node: Node) -> Node:

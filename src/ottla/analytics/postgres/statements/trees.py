@@ -3,7 +3,7 @@
 import json
 import re
 from collections.abc import Callable, Iterable, Iterator
-from functools import lru_cache
+from functools import cached_property, lru_cache
 from itertools import chain, repeat
 from secrets import token_hex
 from typing import Any, Final
@@ -16,14 +16,27 @@ Node = dict[str, Any]
 
 _TEMPLATES_MAX: Final = 256
 _HEIGHT_MAX: Final = 60
+_FUNCTIONS: Final = """
+    SELECT function_name, function_type = 'aggregate' OR stability = 'VOLATILE', coalesce(macro_definition, '')
+    FROM duckdb_functions() WHERE internal AND (function_type IN ('aggregate', 'macro') OR stability = 'VOLATILE')
+"""
 
 
 class Parser:
-    """Converts between the text and the tree of a query. It binds and runs nothing."""
+    """Converts between the text and the tree of a query. It binds and runs none."""
 
     def __init__(self, database: duckdb.DuckDBPyConnection) -> None:
         self._database = database
         self._template = lru_cache(_TEMPLATES_MAX)(self.parse)
+
+    @cached_property
+    def varying_functions(self) -> frozenset[str]:
+        """The functions whose result is not a constant if their arguments are: aggregates, ``random`` and the like."""
+        functions = self._database.execute(_FUNCTIONS).fetchall()
+        names = {name for name, varies, _ in functions if varies}
+        while found := {name for name, _, body in functions if names & set(re.findall(r'(\w+)"?\(', body))} - names:
+            names |= found
+        return frozenset(names)
 
     def parse(self, text: str) -> Node | None:
         """Return the tree, or None if the text is not exactly one query. Raises ``duckdb.ParserException``."""

@@ -32,6 +32,7 @@ FUNCTION _characters(x, size) AS if(
     left(x, size)
 );
 FUNCTION _for_time(x timestamptz) AS x::TIMESTAMP;
+FUNCTION _for_time(x text) AS pg._with_microseconds(x::TIME, x);
 FUNCTION _for_time(x) AS x;
 -- DuckDB takes the first number for the year, and PM, CET or an offset after a space for the name of a zone.
 FUNCTION _for_instant(x text) AS CASE
@@ -47,13 +48,24 @@ FUNCTION _for_instant(x) AS x;
 -- PostgreSQL ignores an offset, and DuckDB converts to UTC.
 FUNCTION _for_local_time(x text) AS regexp_replace(pg._for_instant(x), '(:[\d.]+) ?[+-][\d:]+$', '\1');
 FUNCTION _for_local_time(x) AS x;
+FUNCTION _for_timestamp(x text) AS pg._with_microseconds(pg._for_local_time(x)::TIMESTAMP, x);
+FUNCTION _for_timestamp(x) AS x;
+FUNCTION _for_timestamptz(x text) AS pg._with_microseconds(pg._for_instant(x)::TIMESTAMPTZ, x);
+FUNCTION _for_timestamptz(x) AS x;
+-- PostgreSQL rounds further digits, as a double. DuckDB cuts them.
+FUNCTION _with_microseconds(moment, written) AS invoke(lambda _moment, _fraction: if(
+    _fraction != '' AND round_even(TRY_CAST(_fraction AS DOUBLE) * 1000000, 0) > TRY_CAST(_fraction[2:7] AS INTEGER),
+    _moment + INTERVAL 1 MICROSECOND,
+    _moment
+), moment, regexp_extract(written, '\.\d{7,}'));
 
 -- A literal with the type of another operand.
 FUNCTION _number_like(other real, string, number) AS number::FLOAT;
 FUNCTION _number_like(other number, string, number) AS number;
 FUNCTION _number_like(other, string, number) AS cast_to_type(string, other);
-FUNCTION _time_like(other date|timestamp, string) AS cast_to_type(pg._for_local_time(string), other);
-FUNCTION _time_like(other timestamptz, string) AS pg._for_instant(string)::TIMESTAMPTZ;
+FUNCTION _time_like(other date|timestamp, string) AS cast_to_type(pg._for_timestamp(string), other);
+FUNCTION _time_like(other timestamptz, string) AS pg._for_timestamptz(string);
+FUNCTION _time_like(other time, string) AS pg._for_time(string);
 FUNCTION _time_like(other, string) AS cast_to_type(string, other);
 FUNCTION _bytes_like(other bytea, string) AS pg._for_bytea(string);
 FUNCTION _bytes_like(other, string) AS cast_to_type(string, other);

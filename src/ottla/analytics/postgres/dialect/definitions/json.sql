@@ -61,8 +61,9 @@ FUNCTION _is_as_written(document, found) AS
 FUNCTION _json_text(value) AS
     if(starts_with(value::VARCHAR, '"'), json_extract_string(value, '$'), nullif(value::VARCHAR, 'null'));
 
+-- Only a JSON pointer can have the empty key.
+FUNCTION _key_path(key) AS if(key = '', '/', '$."' || replace(replace(key, '\', '\\'), '"', '\"') || '"');
 -- Of equal keys, the last counts. DuckDB finds the first.
-FUNCTION _key_path(key) AS '$."' || replace(replace(key, '\', '\\'), '"', '\"') || '"';
 FUNCTION _json_field(document, key) AS invoke(lambda _found: if(
     _found IS NULL OR len(string_split(document::VARCHAR, to_json(key)::VARCHAR)) = 2 AND pg._is_as_written(document, _found),
     _found,
@@ -151,6 +152,10 @@ FUNCTION json_keys_to_array(document) AS if(
     json_keys(pg._document(document))
 );
 FUNCTION json_value_text(value) AS pg._json_text(value);
+-- A fraction keeps its trailing zeros.
+FUNCTION json_normalized_text(value) AS invoke(
+    lambda _normal: if(regexp_full_match(value, '(-?[1-9]\d*|0)\.\d+'), value::VARCHAR, pg._json_text(_normal)), pg._jsonb(value)
+);
 FUNCTION json_field_value(document, key) AS pg._json_field(document, key);
 
 FUNCTION to_json(x array) AS pg._json_list('[', list_transform(x, lambda _item: pg._scalar_json(_item)), ',', ']');

@@ -81,6 +81,22 @@ FUNCTION floor(x integer|real) AS floor(x::DOUBLE);
 FUNCTION floor(x numeric) AS floor(x * 1.0);
 FUNCTION sign(x numeric) AS sign(x)::DECIMAL(1, 0);
 FUNCTION sign(x number) AS sign(x)::DOUBLE;
+FUNCTION sqrt(x numeric) AS pg._numeric_result(sqrt(x));
+FUNCTION exp(x numeric) AS pg._numeric_result(exp(x));
+FUNCTION ln(x numeric) AS pg._numeric_result(ln(x));
+FUNCTION log10(x numeric) AS pg._numeric_result(log10(x));
+FUNCTION log(x numeric) AS pg._numeric_result(log10(x));
+FUNCTION log(base exact, x exact) AS pg._numeric_result(log(base, x));
+FUNCTION power(x numeric, y exact|text|null) AS pg._numeric_result(power(x, y::DOUBLE));
+FUNCTION power(x exact|text|null, y numeric) AS pg._numeric_result(power(x::DOUBLE, y));
+FUNCTION "^"(x, y) AS pg.power(x, y);
+-- DuckDB computes a double. As a numeric, it has the 15 digits that are reliable, and rounds away from zero.
+FUNCTION _numeric_result(x inexact) AS invoke(lambda _double: if(
+    abs(_double) >= 1e20 OR abs(round(_double, {{places}}) - _double) > 5e-6 * abs(_double),
+    pg._fail('the result is beyond the range of numeric: cast the argument to float'),
+    pg._digits(_double)
+), x)::DECIMAL(38, {{places}});
+FUNCTION _numeric_result(x) AS x;
 FUNCTION gcd(a int4, b int4) AS gcd(a, b)::INTEGER;
 FUNCTION lcm(a int4, b int4) AS lcm(a, b)::INTEGER;
 FUNCTION div(a, b) AS round(pg._quotient(a - a % b, b));
@@ -129,6 +145,8 @@ FUNCTION _avg(mean float, x exact) AS pg._precise(mean)::VARCHAR::DECIMAL(38, {{
 FUNCTION _avg(mean, x) AS mean;
 FUNCTION _mean(mean, x interval, total, size) AS pg._interval_sum(total) / size::DOUBLE;
 FUNCTION _mean(mean, x, total, size) AS pg._avg(mean, x);
+FUNCTION _spread(statistic, x exact) AS pg._numeric_result(statistic);
+FUNCTION _spread(statistic, x) AS statistic;
 FUNCTION _unless_constant(statistic, x_squares, y_squares) AS
     if(x_squares != 0 AND y_squares != 0, coalesce(statistic, 'NaN'::DOUBLE), NULL);
 FUNCTION _as_double(x number) AS x::DOUBLE;
