@@ -41,6 +41,7 @@ from ottla.analytics.writing.writer import write_table
 from ottla.formats.registry.config import configured_url, split_config
 from ottla.formats.registry_client import RegistryClient
 from ottla.operations.positions import parse_time
+from ottla.runtime.host.cgroups import available_resources
 
 MEMORY_LIMIT_BYTES: Final = 200_000_000
 THREADS: Final = 2
@@ -103,11 +104,12 @@ def connect(
         config={"client.id": "ottla-analytics", **client_config, "bootstrap.servers": bootstrap},
         options=client_settings,
     )
+    resources = available_resources()
     session = Session(
         clients,
         tables,
-        memory_limit=f"{MEMORY_LIMIT_BYTES}B" if memory_limit is None else memory_limit,
-        threads=THREADS if threads is None else threads,
+        memory_limit=f"{resources.fit_bytes(MEMORY_LIMIT_BYTES)}B" if memory_limit is None else memory_limit,
+        threads=min(THREADS, resources.cores) if threads is None else threads,
         sandboxed=sandboxed,
     )
     connection = Connection(session, clients, csv or CsvSettings(), sandboxed=sandboxed)

@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.runtime.host.cgroups import available_resources
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.services.security.settings import SecuritySettings, split_security
 from ottla.settings.errors import SettingError
@@ -61,11 +62,13 @@ def console_settings(config: Mapping[str, Any]) -> ConsoleSettings:
 
 
 def _query_limits(config: Mapping[str, Any]) -> QueryLimits:
-    defaults = QueryLimits()
+    defaults, resources = QueryLimits(), available_resources()
+    memory_bytes = _positive(config, QUERY_MEMORY, resources.fit_bytes(defaults.memory_bytes_max))
+    processes = resources.fit_count(defaults.processes_max, bytes_each=memory_bytes)
     return QueryLimits(
         timeout_ms=_positive(config, QUERY_TIMEOUT, defaults.timeout_ms),
-        memory_bytes_max=_positive(config, QUERY_MEMORY, defaults.memory_bytes_max),
-        processes_max=_positive(config, QUERY_PROCESSES, defaults.processes_max),
+        memory_bytes_max=memory_bytes,
+        processes_max=_positive(config, QUERY_PROCESSES, processes),
     )
 
 

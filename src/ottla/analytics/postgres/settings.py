@@ -9,7 +9,8 @@ HOST: Final = "127.0.0.1"
 DATABASE: Final = "ottla"
 
 _MIB: Final = 1 << 20
-_SESSION_BYTES_MIN: Final = 128 * _MIB
+MEMORY_BYTES: Final = 2048 * _MIB
+SESSION_BYTES_MIN: Final = 128 * _MIB
 CATALOG_BYTES_MAX: Final = 48 * _MIB
 HELD_BYTES_MAX: Final = 16 * _MIB
 """The memory for a session's prepared statements and portals, with the unread rows that they hold."""
@@ -25,7 +26,7 @@ class GatewaySettings(Struct, frozen=True, kw_only=True):
     statement_timeout_ms: int = 300_000
     login_timeout_ms: int = 10_000
     connections_max: int = 8
-    memory_bytes_max: int = 2 * 1024**3
+    memory_bytes_max: int = MEMORY_BYTES
     """The memory of all connections together. Each has an equal share."""
     message_bytes_max: int = 4 * 1024**2
 
@@ -37,7 +38,7 @@ class GatewaySettings(Struct, frozen=True, kw_only=True):
         for name in ("statement_timeout_ms", "login_timeout_ms", "connections_max", "message_bytes_max"):
             if getattr(self, name) <= 0:
                 raise ValueError(f"{name} must be positive")
-        needed = self.connections_max * _SESSION_BYTES_MIN
+        needed = self.connections_max * SESSION_BYTES_MIN
         if self.memory_bytes_max < needed:
             raise ValueError(f"{self.connections_max} connections need a memory limit of {needed // _MIB} MiB or more")
 

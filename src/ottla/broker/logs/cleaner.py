@@ -26,6 +26,7 @@ from functools import partial
 from typing import Final, TypeAlias
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.broker.logs.cleaner_worker import CleanerDied, CleanerWorker
 from ottla.broker.replicas.hosted_partitions import Partitions
@@ -48,6 +49,8 @@ FIRST_CHECK_DELAY_MS: Final = 1_000
 """Cleaning begins this long after the start, so that it does not delay the start."""
 DEATHS_MAX: Final = 3
 """A log is set aside after its cleaning has ended the process this many times in a row."""
+MAP_ENTRY_BYTES: Final = 160
+"""The memory that a key takes in the map of a cleaner process."""
 DEATH_BACKOFF_S: Final = 1.0
 
 
@@ -276,7 +279,7 @@ class LogCleaner:
     async def _attempt(self, held: Log, make_job: MakeJob, worker: CleanerWorker, cleaning: Cleaning) -> None:
         config, started = self.settings(), self._clock.monotonic()
         order = CleaningOrder(
-            job=make_job(config, self._clock.now_ms()),
+            job=_within_memory(make_job(config, self._clock.now_ms()), config.threads),
             bytes_per_second_max=config.bytes_per_second_max / max(config.threads, 1),
             reserve_bytes=held.disk.reserve_bytes,
         )
@@ -375,3 +378,11 @@ class LogCleaner:
         for worker in self._idle:
             worker.close()
         self._idle.clear()
+
+
+def _within_memory(job: CleaningJob, processes: int) -> CleaningJob:
+    """Return the job with a map that fits the memory limit. A smaller map only makes for more passes."""
+    from ottla.runtime.host.cgroups import available_resources  # noqa: PLC0415 - only with a dirty log
+
+    entries = available_resources().fit_count(job.entries_max, bytes_each=MAP_ENTRY_BYTES * max(processes, 1))
+    return replace(job, entries_max=min(job.entries_max, entries))

@@ -1,6 +1,5 @@
 """`ottla doctor`: find the faults of a cluster or a directory, and explain how to fix them."""
 
-import os
 import sys
 from pathlib import Path
 
@@ -58,10 +57,15 @@ def _machine() -> list[HealthRow]:
     import importlib.metadata
 
     from ottla import __version__
+    from ottla.cli.output.printing import size_text
+    from ottla.model.counts import count_text
     from ottla.operations.findings import ok, warning
+    from ottla.runtime.host.cgroups import available_resources
 
+    resources = available_resources()
+    limit = "" if resources.memory_bytes is None else f", memory limit {size_text(resources.memory_bytes)}"
     version = ".".join(map(str, sys.version_info[:3]))
-    rows = [ok("ottla", f"{__version__}, Python {version}, {os.cpu_count()} processors")]
+    rows = [ok("ottla", f"{__version__}, Python {version}, {count_text(resources.cores, 'processor')}{limit}")]
     try:
         rows.append(ok("event loop", f"uvloop {importlib.metadata.version('uvloop')}"))
     except importlib.metadata.PackageNotFoundError:

@@ -12,11 +12,13 @@ from urllib.parse import quote
 import click
 
 from ottla.analytics.postgres import Gateway, GatewaySettings
+from ottla.analytics.postgres.settings import MEMORY_BYTES, SESSION_BYTES_MIN
 from ottla.cli.options import Failure, duration_seconds
 from ottla.cli.output.printing import say
 from ottla.cli.query.options import QueryOptions
 from ottla.cli.query.runner import explained
 from ottla.cli.records.encodings import decode_all
+from ottla.runtime.host.cgroups import available_resources
 
 PASSWORD_VARIABLE: Final = "OTTLA_QUERY_PASSWORD"  # noqa: S105 - only its name
 
@@ -56,7 +58,9 @@ def _given_password(path: str | None) -> str | None:
 
 def _settings(options: QueryOptions, password: str) -> GatewaySettings:
     memory_bytes = options.memory_bytes()
-    limits = {} if memory_bytes is None else {"memory_bytes_max": memory_bytes}
+    if memory_bytes is None:
+        needed = min(options.max_connections * SESSION_BYTES_MIN, MEMORY_BYTES)
+        memory_bytes = max(available_resources().fit_bytes(MEMORY_BYTES), needed)
     try:
         return GatewaySettings(
             port=options.port,
@@ -64,7 +68,7 @@ def _settings(options: QueryOptions, password: str) -> GatewaySettings:
             password=password,
             statement_timeout_ms=round(duration_seconds(options.statement_timeout) * 1000),
             connections_max=options.max_connections,
-            **limits,
+            memory_bytes_max=memory_bytes,
         )
     except ValueError as error:
         raise click.UsageError(str(error)) from None

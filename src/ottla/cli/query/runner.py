@@ -25,6 +25,7 @@ from ottla.cli.query.scripts import Statement
 from ottla.cli.query.watch import Watch
 from ottla.formats.registry_client import RegistryClientError
 from ottla.operations.changes.units import parse_size
+from ottla.runtime.host.cgroups import available_resources
 
 _MEMORY_SETTINGS: Final = frozenset(("memory_limit", "max_memory"))
 
@@ -46,7 +47,7 @@ class Runner:
         self.connection = connection
         self._options = options
         self._thread = connection._session.thread  # noqa: SLF001 - only the owner of the process may use it
-        self._ceiling = MemoryCeiling(options.memory_bytes() or MEMORY_LIMIT_BYTES)
+        self._ceiling = MemoryCeiling(options.memory_bytes() or available_resources().fit_bytes(MEMORY_LIMIT_BYTES))
         self._thread.ceiling = self._ceiling
 
     def run(self, statements: Sequence[Statement]) -> None:

@@ -102,7 +102,8 @@ ottla.services.tls.enable | boolean | true | medium | read-only | any | active
     Whether the HTTP services use HTTPS if the broker's first listener has TLS. They have its stores, unless ssl.*
     settings are given with the prefix ottla.services.
 ottla.services.worker.processes | int | 0 | medium | read-only | 0.. | active
-    Maximum number of worker processes for SQL queries and connector tasks; 0 for one per core. They start on demand.
+    Maximum number of worker processes for SQL queries and connector tasks; 0 for one per core, within the limits of a container.
+    They start on demand.
 ottla.services.worker.timeout.ms | int | 60000 | low | read-only | 1000.. | active
     How long the event loop of a worker process may be blocked before the process is killed and its jobs restart.
 ottla.stop.timeout.ms | int | 900 | medium | read-only | 0.. | active

@@ -1,17 +1,19 @@
 """The settings of the worker pool."""
 
-import os
 from collections.abc import Mapping
 from typing import Final
 
 from msgspec import Struct
 
+from ottla.runtime.host.cgroups import available_resources
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Type
 
 PROCESSES: Final = "ottla.services.worker.processes"
 TIMEOUT_MS: Final = "ottla.services.worker.timeout.ms"
 POOL_SETTINGS: Final = (PROCESSES, TIMEOUT_MS)
+WORKER_BYTES: Final = 128 << 20
+"""The memory that is reckoned for a worker with its jobs."""
 DEFINITION: Final = Definition(
     Setting(PROCESSES, Type.INT, "The most worker processes; 0 for one per core.", default=0, minimum=0),
     Setting(
@@ -30,8 +32,10 @@ class PoolSettings(Struct, frozen=True, kw_only=True):
 
     @property
     def processes_max(self) -> int:
-        cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count()
-        return self.processes or cores or 1
+        if self.processes:
+            return self.processes
+        resources = available_resources()
+        return resources.fit_count(resources.cores, bytes_each=WORKER_BYTES)
 
 
 def pool_settings(config: Mapping[str, str]) -> PoolSettings:

@@ -17,6 +17,7 @@ from ottla.broker.replicas.partition import Partition
 from ottla.client import Admin, Consumer, Producer
 from ottla.config.broker import BrokerConfig
 from ottla.model import TopicPartition
+from ottla.model.resources import Resources
 from ottla.net.peer import Peer
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import KafkaError
@@ -536,3 +537,24 @@ async def committed(node: Node) -> dict[str, int]:
         answer = await ask_coordinator(node, ApiKey.OFFSET_FETCH, OffsetFetchRequest(groups=[group]), 8)
         found[f"group-{number}"] = answer.groups[0].topics[0].partitions[0].committed_offset
     return found
+
+
+def test_under_a_memory_limit_a_log_is_cleaned_with_a_smaller_map(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limited = Resources(cores=1, memory_bytes=2 * 200 * cleaner_module.MAP_ENTRY_BYTES)
+    monkeypatch.setattr("ottla.runtime.host.cgroups.available_resources", lambda: limited)
+    map_sizes = []
+    monkeypatch.setattr(
+        cleaner_module.LogCleaner, "_report", lambda _self, _log, _job, reply, *_: map_sizes.append(reply.keys_max)
+    )
+
+    async def scenario() -> None:
+        async with running(tmp_path) as node:
+            await create(node)
+            await write(node, 3, keys=500)
+            await until_clean(node)
+
+    in_loop(scenario)
+    assert len(map_sizes) > 1
+    assert set(map_sizes) == {200}
