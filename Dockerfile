@@ -5,7 +5,10 @@ FROM python:3.13-bookworm AS build
 WORKDIR /source
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY src src
-RUN python -m venv /opt/ottla && /opt/ottla/bin/pip install --no-cache-dir '.[postgres,secure]'
+# Every extra but those for working on Ottla itself.
+RUN extras=$(python -c 'import tomllib; project = tomllib.load(open("pyproject.toml", "rb"))["project"]; \
+print(*project["optional-dependencies"].keys() - {"dev", "docs", "interop", "test"}, sep=",")') \
+    && python -m venv /opt/ottla && /opt/ottla/bin/pip install --no-cache-dir ".[$extras]"
 
 FROM python:3.13-slim-bookworm
 # Many compose files check a broker with `nc -z`.
@@ -26,8 +29,8 @@ USER 10001:10001
 WORKDIR /var/lib/ottla
 VOLUME /var/lib/ottla
 
-# The broker, the console, the schema registry, Connect and SQL.
-EXPOSE 9092 8080 8081 8083 8088
+# The broker, the console, the schema registry, the REST proxy, Connect and SQL.
+EXPOSE 9092 8080 8081 8082 8083 8088
 HEALTHCHECK --interval=10s --timeout=10s --start-period=30s CMD ["python", "-m", "ottla.cli.launch.container"]
 ENTRYPOINT ["/opt/ottla/container/entrypoint"]
 CMD ["start"]

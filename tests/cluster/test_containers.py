@@ -41,8 +41,9 @@ def test_the_image_is_healthy_while_its_broker_serves(stack: ExitStack, tmp_path
     container = Container(tmp_path)
     assert not container.is_healthy()
     container.start(stack, {}, "--host", "127.0.0.1", "--port", "0", "--services", "all")
-    container.ready()
+    bootstrap = container.ready()
     assert container.is_healthy()
+    assert container.shell(f"kafka-topics --bootstrap-server {bootstrap} --describe").returncode == 0
     assert (tmp_path / "data" / "meta.properties").exists()
     assert end(container.process) == 0
     assert not container.is_healthy()
@@ -96,6 +97,8 @@ def test_a_file_for_zookeeper_starts_one_broker_with_its_topics(stack: ExitStack
     container = compose.start(stack, "kafka", OTTLA_CONTAINER="false")
     container.ready()
     assert compose.check_health("kafka").stdout == "customers\n"
+    described = container.shell(f"kafka-topics --bootstrap-server {compose.published(29092)} --describe")
+    assert (described.returncode, "customers" in described.stdout, "orders" in described.stdout) == (0, True, True)
     with Admin(compose.published(29092)) as admin:
         assert {topic.name: len(topic.partitions) for topic in admin.list_topics()} == {"customers": 1, "orders": 3}
     assert without_effect(container) == {"KAFKA_ZOOKEEPER_CONNECT"}
@@ -127,7 +130,7 @@ def test_the_secrets_of_apaches_examples_secure_the_listeners(stack: ExitStack, 
     with Admin(compose.published(9094), sasl=Plain("alice", "tea-leaf")) as admin:
         assert [topic.name for topic in admin.list_topics()] == ["orders"]
     assert without_effect(container) == set()
-    assert not re.search("changeit|tea-leaf", container.log)
+    assert not re.search("changeit|tea-leaf|handshake failed", container.log)
 
 
 def test_apaches_isolated_cluster_has_its_declared_topic_on_every_broker(stack: ExitStack, tmp_path: Path) -> None:

@@ -163,7 +163,7 @@ def _complete(options: StartOptions, cleanup: ExitStack) -> StartOptions:
 
         options = options._replace(assignments=receive_settings(tuple[str, ...]) + options.assignments)
     if options.container:
-        from ottla.cli.launch.container import forget_ready
+        from ottla.cli.launch.container.health import forget_ready
 
         forget_ready()
         options = options._replace(use_environment=options.use_environment is not False)
@@ -184,7 +184,7 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
 
     mounted = None
     if options.container and options.config_file is None:
-        from ottla.cli.launch.container import mounted_config
+        from ottla.cli.launch.container.defaults import mounted_config
 
         mounted = mounted_config()
         options = options._replace(config_file=mounted)
@@ -220,6 +220,10 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
     if not options.ends_with_stdin:
         warn_of_registry_settings(config)
     check_stays_secured(config)
+    if options.container and not options.ephemeral:
+        from ottla.cli.launch.container.volumes import warn_of_unused_volumes
+
+        warn_of_unused_volumes((*config.log_dirs, config.metadata_log_dir))
     if options.brokers > 1:
         _check_local_cluster(config, secure=options.secure)
     elif not config.has_other_voters:
@@ -242,7 +246,7 @@ def _with_environment(options: StartOptions, environment: "StartEnvironment") ->
 
 
 def _add_container_service_settings(settings: "Settings") -> None:
-    from ottla.cli.launch.container import ALL_INTERFACES, CONNECT_FILES
+    from ottla.cli.launch.container.defaults import ALL_INTERFACES, CONNECT_FILES
 
     defaults = {"ottla.connect.allowed.directories": CONNECT_FILES}
     # A bind mount hides the directory of the image. If it cannot be created, the check of the setting says so.
@@ -415,7 +419,7 @@ async def _serve(start: Start, cleanup: ExitStack) -> int:
     try:
         if security is not None:
             security.save_profile(node.bootstrap, {})
-        _record_ready(start, config.broker_listeners[0], node.bootstrap)
+        _record_ready(start, config.broker_listeners[0], node.bootstrap, node)
         _greet(node.bootstrap)
         hint = explain_reach(config.broker_listeners, config.advertised_listeners, node.bootstrap)
         # A node that variables describe advertises what its author has chosen, for example a published port.
@@ -475,7 +479,8 @@ def _start_services(
     from ottla.cli.launch.embedded_services import start_services
 
     on_listening = None if start.security is None else partial(start.security.save_profile, bootstrap)
-    return start_services(plan, bootstrap, holds_records, metrics_urls, on_listening)
+    in_container = start.options.container
+    return start_services(plan, bootstrap, holds_records, metrics_urls, on_listening, in_container=in_container)
 
 
 def _own_address(node: "Node") -> str:
@@ -494,11 +499,15 @@ def _own_address(node: "Node") -> str:
     return authority(endpoint.host, endpoint.port)
 
 
-def _record_ready(start: Start, listener: "Listener", advertised: str) -> None:
-    if start.options.container:
-        from ottla.cli.launch.container import record_ready
+def _record_ready(start: Start, listener: "Listener", advertised: str, node: "Node | None" = None) -> None:
+    if not start.options.container:
+        return
+    from ottla.cli.launch.container.health import lagging_replicas, record_ready
 
-        record_ready(listener, listener.port or int(advertised.rpartition(":")[2]))
+    def find_lagging() -> list[str]:
+        return [] if node is None else lagging_replicas(node.partitions.image, node.config.node_id)
+
+    record_ready(listener, listener.port or int(advertised.rpartition(":")[2]), find_lagging)
 
 
 def _holds_records(node: "Node", topic: str) -> bool:

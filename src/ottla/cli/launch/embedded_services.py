@@ -252,6 +252,8 @@ def start_services(
     holds_records: Callable[[str], bool],
     node_metrics: tuple[str, ...] = (),
     on_listening: Callable[[Mapping[str, str]], None] | None = None,
+    *,
+    in_container: bool = False,
 ) -> ServicesProcess | None:
     """Open the sockets, have them served by a process that starts when it is needed, and print where they are.
 
@@ -270,15 +272,16 @@ def start_services(
         lent_login = warn_of_lent_login(sockets, config)
     own_settings = dict(plan.own_settings)
     addresses = {name: url_of(listening) for name, listening in sockets.items()}
+    host = bootstrap.partition(",")[0].rpartition(":")[0].strip("[]") if plan.shares_host else plan.host
     if any(key.startswith(TLS_PREFIX) for key in config):
         # A certificate has the name under which the broker is advertised, and seldom an address.
-        host = bootstrap.partition(",")[0].rpartition(":")[0].strip("[]") if plan.shares_host else plan.host
         addresses = {
             name: url_of(listening, "https", None if host in EVERYWHERE else host)
             for name, listening in sockets.items()
         }
         own_settings["sql"] = ({SQL_LISTENER: addresses["sql"]} if "sql" in sockets else {}) | own_settings["sql"]
         own_settings["registry"] = {"host.name": host}
+    own_settings = _reached_at(host, sockets, own_settings) if in_container else own_settings
     if "registry" in sockets:
         config[REGISTRY_URL] = addresses["registry"]
         if "connect" in sockets and "security.protocol" in config:
@@ -313,3 +316,18 @@ def start_services(
     for name, address in addresses.items():
         print(f"ready {name}={address}", flush=True)  # noqa: T201
     return process
+
+
+def _reached_at(
+    host: str, sockets: "Mapping[str, socket.socket]", own_settings: Mapping[str, dict[str, str]]
+) -> dict[str, dict[str, str]]:
+    """Return the settings with ``host`` as the default address of each service for its instances in other containers.
+
+    Those reach neither this container's loopback address nor, in Kubernetes, its host name.
+    """
+    if host in EVERYWHERE:
+        return dict(own_settings)
+    defaults = {"registry": {"host.name": host}, "connect": {"rest.advertised.host.name": host}}
+    if "sql" in sockets:
+        defaults["sql"] = {SQL_LISTENER: url_of(sockets["sql"], "http", host)}
+    return dict(own_settings) | {name: default | own_settings.get(name, {}) for name, default in defaults.items()}

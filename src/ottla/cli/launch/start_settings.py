@@ -56,7 +56,8 @@ def read_settings(
     settings = _given_settings(config_file, environment, assignments, data)
     own_host = DEFAULT_HOST
     if container:
-        from ottla.cli.launch.container import ALL_INTERFACES, data_directory
+        from ottla.cli.launch.container.defaults import ALL_INTERFACES
+        from ottla.cli.launch.container.volumes import data_directory
 
         own_host = ALL_INTERFACES
         if not settings.values.keys() & {"log.dirs", "log.dir"}:

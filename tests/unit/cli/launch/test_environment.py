@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from ottla.cli.commands import start
-from ottla.cli.launch import container
+from ottla.cli.launch.container import defaults
 from ottla.cli.launch.environment import StartEnvironment
 from ottla.cli.launch.image_variables import NODE_KEYS, read_variables, setting_key, variable_name
 from ottla.cli.launch.start_settings import read_settings
@@ -176,33 +176,10 @@ def test_an_advertised_listener_may_leave_out_its_host() -> None:
     assert [listener.host for listener in BrokerConfig.parse(values).advertised_listeners] == [""]
 
 
-@pytest.mark.parametrize(
-    ("volume", "directory"),
-    [
-        ("/var/lib/kafka/data", "/var/lib/kafka/data"),
-        ("/var/lib/kafka", "/var/lib/kafka/data"),
-        ("/bitnami", "/bitnami/kafka/data"),
-        ("/", "data"),
-    ],
-)
-def test_a_container_keeps_its_data_on_the_mounted_volume(
-    volume: str, directory: str, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    monkeypatch.setattr("os.path.ismount", lambda path: str(path) == volume)
-    assert container.data_directory() == Path(directory)
-
-
-def test_a_container_keeps_the_directory_that_its_volume_has(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("os.path.ismount", lambda _path: True)
-    for name in (".ottla", "data"):
-        (tmp_path / name).mkdir()
-        assert container.data_directory() == Path(name)
-
-
 def test_a_mounted_file_describes_the_node_of_a_container(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     file = tmp_path / "server.properties"
     file.write_text("num.partitions=5\ncompression.type=lz4\n")
-    monkeypatch.setattr(container, "MOUNTED_CONFIG", file)
+    monkeypatch.setattr(defaults, "MOUNTED_CONFIG", file)
     monkeypatch.setenv("KAFKA_COMPRESSION_TYPE", "gzip")
     options = start.StartOptions(**start.command.make_context("start", ["--container", "--env"]).params)
     with ExitStack() as cleanup:

@@ -157,3 +157,12 @@ def test_the_clients_of_connectors_are_checked_with_the_settings_that_they_inher
 def test_connect_resumes_its_work_from_a_config_topic_of_another_name() -> None:
     plan = embedded_services.plan_services({"connect": 0}, BrokerConfig.parse({"connect.config.storage.topic": "mine"}))
     assert embedded_services.work_topics(plan)["connect"] == "mine"
+
+
+def test_in_a_container_other_instances_reach_the_services_at_the_brokers_host() -> None:
+    plan = embedded_services.plan_services(PORTS, BrokerConfig.parse(EVERYWHERE))
+    embedded_services.start_services(plan, "ottla-0.ottla-nodes:9094", lambda _: False, in_container=True)
+    _, launch = embedded_services.ServicesProcess.call_args.args
+    own = launch({})[1].own_config
+    assert own["registry"]["host.name"] == own["connect"]["rest.advertised.host.name"] == "ottla-0.ottla-nodes"
+    assert own["sql"]["ksql.advertised.listener"] == "http://ottla-0.ottla-nodes:8088"
