@@ -158,6 +158,7 @@ nav:
           - Worker processes: operate/worker-processes.md
           - Serve other machines: operate/remote-clients.md
           - Docker and Compose: operate/containers.md
+          - Kubernetes and Helm: operate/kubernetes.md
       - Clusters:
           - Run a cluster: operate/run-a-cluster.md
           - Maintain a cluster: operate/maintain-a-cluster.md

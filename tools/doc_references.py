@@ -27,7 +27,19 @@ from functools import cached_property
 from pathlib import Path, PurePosixPath
 
 REPOSITORY = Path(__file__).resolve().parent.parent
-SOURCE_DIRECTORIES = ("src", "tests", "tools", "bench", "examples", "docs", "web", "container", ".ci", ".github")
+SOURCE_DIRECTORIES = (
+    "src",
+    "tests",
+    "tools",
+    "bench",
+    "examples",
+    "docs",
+    "web",
+    "charts",
+    "container",
+    ".ci",
+    ".github",
+)
 UNTRACKED_DIRECTORIES = frozenset({"__pycache__", "node_modules"})
 CONTRIBUTOR_PAGES = (
     "ARCHITECTURE.md",

@@ -86,7 +86,8 @@ jobs:
     timeout-minutes: 355
     container:
       image: python:3.11-bookworm
-      options: --init --shm-size 2g
+      # buildah mounts file systems, and the containers get a network namespace.
+      options: --init --shm-size 2g ${{ matrix.part == 'image' && '--privileged' || '' }}
     strategy:
       fail-fast: false
       max-parallel: 8
@@ -99,7 +100,7 @@ jobs:
       - uses: ./.github/actions/servers
       - name: Install the servers and jars
         run: |
-          tools/servers install /opt/servers iceberg
+          tools/servers install /opt/servers iceberg containers
           tools/servers environment /opt/servers >>"$GITHUB_ENV"
           missing=$(tools/servers missing /opt/servers)
           [ -z "$missing" ] || { echo "not installed: $missing" >&2; exit 1; }

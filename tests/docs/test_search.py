@@ -33,6 +33,7 @@ QUESTIONS = {
     "join two streams": "streams/joins sql/joins",
     "pandas dataframe": "analytics",
     "docker compose": "operate/containers",
+    "helm chart": "operate/kubernetes",
     "restore a backup": "operate/backup operate/recover",
     "enable ssl": "security/tls",
     "consumer lag": "operate/monitoring clients/consume",

@@ -48,7 +48,11 @@ class Container:
         self.process: subprocess.Popen[bytes]
 
     def start(self, stack: ExitStack, variables: Mapping[str, str], *options: str) -> None:
-        command = self._with_entry_point([*json.loads(instruction(r"^CMD (.*)")), *options])
+        self.start_with(stack, variables, [*json.loads(instruction(r"^CMD (.*)")), *options])
+
+    def start_with(self, stack: ExitStack, variables: Mapping[str, str], arguments: list[str]) -> None:
+        """Start the entry point with `arguments` in place of the image's command."""
+        command = self._with_entry_point(arguments)
         self.process = spawn(command, stderr=self.home / "log", env={**self.variables, **variables}, cwd=self.home)
         stack.callback(end, self.process)
 
