@@ -18,6 +18,8 @@ from uvicorn.server import ServerState
 from ottla.services.security.tls import connection_state
 
 PREFACE: Final = b"PRI * HTTP/2.0\r\n"
+ABORT: Final = "ottla.abort"
+"""In the ``state`` of an HTTP/1.1 request: the function that closes its connection and discards what is unsent."""
 CROWDED: Final = 0.9
 """The part of the limit from which idle connections are closed. The rest is for handshakes and new requests."""
 TCP_KEEPALIVE: Final = {"TCP_KEEPIDLE": 60, "TCP_KEEPINTVL": 10, "TCP_KEEPCNT": 6}
@@ -63,7 +65,7 @@ class VersionDetector(asyncio.Protocol):
             return
         else:
             # With httptools, which uvicorn prefers if it is installed, Java's "Upgrade: h2c" loses the request body.
-            self._options["app_state"] = state
+            self._options["app_state"] = {**state, ABORT: self._abort}
             protocol = _Http1Connection(self._config, self._state, **self._options)
         self._retire()
         self._transport.set_protocol(protocol)
@@ -84,6 +86,10 @@ class VersionDetector(asyncio.Protocol):
             oldest = min(timers, key=lambda connection: timers[connection].when())
             self._connections.discard(oldest)  # With TLS, closing waits for the client.
             oldest.shutdown()
+
+    def _abort(self) -> None:
+        if not self._transport.is_closing():
+            self._transport.abort()
 
     def _retire(self) -> None:
         self._connections.discard(self)

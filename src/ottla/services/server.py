@@ -28,6 +28,7 @@ from ottla.services.metrics import ServiceMetrics
 from ottla.services.quotas.fairness import RequestShares
 from ottla.services.security.routes import SHARES
 from ottla.services.security.tls import TlsAcceptor
+from ottla.services.streaming import keeping_event_source
 
 log = get_logger(__name__)
 
@@ -180,6 +181,7 @@ class ServiceServer:
             # A health check must not start the service, which would take memory and create its topics.
             await Response(status_code=204)(scope, receive, send)
             return
+        send = keeping_event_source(scope, send)
         started, reason = None, "the server is stopping"
         try:
             started = await self.wake(service)
