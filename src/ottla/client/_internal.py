@@ -40,6 +40,7 @@ _MODULES: Final = {
     "ottla.client._consumer.decode": ("Fetched", "iter_batches", "split_batch"),
     "ottla.client._consumer.ranges": ("RangeRead",),
     "ottla.client._consumer.skipped": ("reads_committed", "skipped_offsets", "take_skipped_ranges", "watch_fetches"),
+    "ottla.client._consumer.topic_metadata": ("topic_metadata",),
     "ottla.client._dead_letters.letters": ("DeadLetterId",),
     "ottla.client._dead_letters.topics": ("progress_group",),
     "ottla.client._delays.watch": ("keep_delivering",),
@@ -87,6 +88,7 @@ if TYPE_CHECKING:
     from ottla.client._consumer.decode import Fetched, iter_batches, split_batch
     from ottla.client._consumer.ranges import RangeRead
     from ottla.client._consumer.skipped import reads_committed, skipped_offsets, take_skipped_ranges, watch_fetches
+    from ottla.client._consumer.topic_metadata import topic_metadata
     from ottla.client._dead_letters.letters import DeadLetterId
     from ottla.client._dead_letters.topics import progress_group
     from ottla.client._delays.watch import keep_delivering

@@ -8,12 +8,13 @@ from typing import Any, Final, TypeVar
 
 from ottla.client import Admin, Consumer, Producer
 from ottla.client._internal import applicable
+from ottla.formats.display.registered import RegisteredValues
 from ottla.formats.registry.config import split_config
 from ottla.formats.registry_client import RegistryClient, configured_registry
 from ottla.rest_proxy.decoding import Decoder
 from ottla.rest_proxy.encoding import SchemaEncoders
 from ottla.rest_proxy.errors import Code
-from ottla.rest_proxy.settings import CONSUMER, RestSettings
+from ottla.rest_proxy.settings import CONSUMER, CONSUMER_DEFAULTS, RestSettings
 from ottla.services.http import HttpError
 
 T = TypeVar("T")
@@ -41,6 +42,8 @@ class Clients:
         self._threads = ThreadPoolExecutor(THREADS_MAX, "rest")
         self.encoders = SchemaEncoders(self.registry, self.in_thread)
         self.decoder = Decoder(self.registry, self.in_thread)
+        self.registered = None if self._registry is None else RegisteredValues(self._registry)
+        """Displays values with a registered schema."""
         self._producer: Producer | None = None
         self._starting_producer = asyncio.Lock()
         self._cluster_id: str | None = None
@@ -99,7 +102,7 @@ class Clients:
     def consumer(self, config: Mapping[str, Any] | None = None, **options: Any) -> Consumer[bytes, bytes]:
         """Return a new consumer, which the caller starts and closes. ``config`` outranks the proxy's settings."""
         settings = applicable(self.config, "consumer") | self._settings.values[CONSUMER] | dict(config or {})
-        return Consumer.from_config(settings, dialect="java", **options)
+        return Consumer.from_config(CONSUMER_DEFAULTS | settings, dialect="java", startup_timeout_ms=0, **options)
 
     async def in_thread(self, call: Callable[[], T]) -> T:
         """Run a blocking call, such as a request to the schema registry."""

@@ -5,12 +5,16 @@ from typing import Any
 
 from ottla.rest_proxy.buffer import RequestBuffer
 from ottla.rest_proxy.clients import Clients
+from ottla.rest_proxy.consumers.instances import Instances
 from ottla.rest_proxy.errors import write_error
+from ottla.rest_proxy.places import Places
+from ottla.rest_proxy.routes.consumers import consumer_endpoints
 from ottla.rest_proxy.routes.endpoint import Proxy
+from ottla.rest_proxy.routes.events import events_endpoint
 from ottla.rest_proxy.routes.openapi import openapi_route
 from ottla.rest_proxy.routes.produce import STREAMING_PATHS
 from ottla.rest_proxy.routes.table import ENDPOINTS
-from ottla.rest_proxy.settings import BODY_BYTES, BUFFER_BYTES, rest_settings
+from ottla.rest_proxy.settings import BODY_BYTES, BUFFER_BYTES, STREAMS, rest_settings
 from ottla.runtime.metrics import Exposition
 from ottla.services.http import HttpLimits, application
 from ottla.services.metrics import ServiceMetrics
@@ -31,7 +35,9 @@ class RestProxy:
         self._authenticator = authenticator_for(settings.security, self._own.config, "rest")
         self._buffer = RequestBuffer(settings.values[BUFFER_BYTES])
         proxy = Proxy(settings=settings, buffer=self._buffer, clients_for=self.clients_for)
-        self.endpoints = [*ENDPOINTS]
+        self._instances = Instances(settings)
+        self._streams = Places("event streams", STREAMS, settings.values[STREAMS])
+        self.endpoints = [*ENDPOINTS, *consumer_endpoints(self._instances), events_endpoint(self._streams)]
         self.metrics = ServiceMetrics("rest", self._collect)
         self.app = application(
             [*(endpoint.route(proxy) for endpoint in self.endpoints), openapi_route(self.endpoints)],
@@ -54,6 +60,7 @@ class RestProxy:
         await self._own.start()
 
     async def stop(self) -> None:
+        await self._instances.stop()
         await self._users.stop()
         if self._authenticator is not None:
             self._authenticator.close()
@@ -68,3 +75,5 @@ class RestProxy:
     async def _collect(self, exposition: Exposition) -> None:
         buffered = exposition.gauge("ottla_rest_buffered_bytes", "Memory that the requests in progress hold.")
         buffered.add(self._buffer.used)
+        exposition.gauge("ottla_rest_consumer_instances", "Consumer instances.").add(self._instances.places.used)
+        exposition.gauge("ottla_rest_event_streams", "Open event streams.").add(self._streams.used)

@@ -23,6 +23,31 @@ SETTINGS: Final = Definition(
         "The bodies of all requests in progress. At least twice `request.max.bytes`.",
         default=32 * MIB,
     ),
+    INSTANCES := Setting(
+        "consumer.instances.max", Type.INT, "The consumer instances of all users.", default=200, minimum=0
+    ),
+    INSTANCE_TIMEOUT := Setting(
+        "consumer.instance.timeout.ms",
+        Type.INT,
+        "A consumer instance is closed after this time without a request.",
+        default=300_000,
+        minimum=100,
+    ),
+    RESPONSE_WAIT := Setting(
+        "consumer.request.timeout.ms",
+        Type.INT,
+        "How long a request waits for records, unless it or its instance has a timeout.",
+        default=1000,
+        minimum=0,
+    ),
+    RESPONSE_BYTES := Setting(
+        "consumer.request.max.bytes",
+        Type.INT,
+        "The keys, values and headers in one response of an instance, or in one page of a history.",
+        default=MIB,
+        minimum=1024,
+    ),
+    STREAMS := Setting("event.streams.max", Type.INT, "The event streams of all users.", default=200, minimum=0),
     CLIENT := family("client.*", "Settings of all Kafka clients, such as `client.security.protocol`."),
     PRODUCER := family("producer.*", "Settings of the producers, such as `producer.compression.type`."),
     CONSUMER := family("consumer.*", "Settings of the consumers, such as `consumer.isolation.level`."),
@@ -33,6 +58,9 @@ PRODUCER_DEFAULTS: Final = {"linger.ms": 0, "max.block.ms": 10_000, "max.request
 """A request is a batch already, and the topic decides how large a record may be."""
 PRODUCER_TIMEOUTS: Final = {"delivery.timeout.ms": 30_000, "request.timeout.ms": 15_000}
 """The proxy responds before an HTTP client gives up and sends the records again. They depend on each other."""
+CONSUMER_DEFAULTS: Final = {"fetch.max.bytes": MIB, "queued.max.messages.kbytes": 512, "default.api.timeout.ms": 15_000}
+"""Every instance and every stream has a consumer, which fetches ahead."""
+_OF_ONE_CONSUMER: Final = ("group.id", "group.instance.id", "enable.auto.offset.store")
 
 
 class RestSettings(Struct, frozen=True, kw_only=True):
@@ -59,6 +87,8 @@ def rest_settings(config: Mapping[str, Any]) -> RestSettings:
         # A caller's login replaces that of all clients, so one kind of client must not have another.
         if name := next(filter(concerns_security, values[role]), None):
             raise SettingError(f"{role.prefix}{name}", f"all clients of the proxy log in alike: set client.{name}")
+    if name := next((name for name in _OF_ONE_CONSUMER if name in values[CONSUMER]), None):
+        raise SettingError(f"{CONSUMER.prefix}{name}", "it cannot be set for all consumers of the proxy: remove it")
     clients = {"client.id": "ottla-rest", **shared, **values[CLIENT]}
     client_options("consumer", applicable(clients, "consumer") | values[CONSUMER], "java")
     return RestSettings(

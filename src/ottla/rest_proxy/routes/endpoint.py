@@ -9,6 +9,7 @@ from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
+from ottla.rest_proxy.base_url import base_url
 from ottla.rest_proxy.buffer import Lease, RequestBuffer
 from ottla.rest_proxy.clients import Clients
 from ottla.rest_proxy.errors import http_errors
@@ -54,7 +55,8 @@ class Call(Struct, frozen=True, kw_only=True):
     @property
     def base_url(self) -> str:
         """The address at which the caller has reached the proxy, without a trailing slash."""
-        return str(self.request.base_url).rstrip("/")
+        url = self.request.url
+        return base_url(url.scheme, url.netloc, self.request.headers)
 
     def path(self, name: str) -> str:
         """Return one part of the path, decoded."""
