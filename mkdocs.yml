@@ -94,6 +94,7 @@ nav:
       - Schema validation: clients/schema-validation.md
       - Load CSV files: clients/csv.md
       - Write over HTTP: clients/http.md
+      - Read over HTTP: clients/http-reading.md
       - Event sourcing: clients/event-sourcing.md
       - Erase a person's data: clients/erasure.md
       - Migrate from another client: clients/migrate.md
