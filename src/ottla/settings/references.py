@@ -25,6 +25,15 @@ def replace_references(text: str, value_of: Callable[[re.Match[str]], str]) -> s
     return _REFERENCE.sub(value_of, text[:end]) + text[end:]
 
 
+def with_references_shown(
+    settings: Mapping[str, str], mask: Callable[[Mapping[str, str]], Mapping[str, str]]
+) -> dict[str, str]:
+    """Return settings as ``mask`` shows them. A value whose only secrets are references is shown as it is."""
+    rest = {name: replace_references(value, lambda _: "") for name, value in settings.items()}
+    masked, masked_rest = mask(settings), mask(rest)
+    return {name: value if masked_rest[name] == rest[name] else masked[name] for name, value in settings.items()}
+
+
 def _end_of_references(text: str) -> int:
     """After the last closing brace the pattern cannot match, and would take cubic time to find that out."""
     return text.rfind("}") + 1

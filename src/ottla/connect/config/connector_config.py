@@ -40,6 +40,7 @@ from ottla.masking.round_trip import PLACEHOLDER_GIVEN
 from ottla.masking.settings import masked_settings
 from ottla.settings.definition import Definition
 from ottla.settings.errors import InvalidSettingsError
+from ottla.settings.references import with_references_shown
 
 ConnectorPlugin = Plugin[SourceConnector | SinkConnector]
 _MATCHED_BY_SIMPLE_NAME: Final = tuple(
@@ -228,8 +229,9 @@ def secret_keys(plugin: ConnectorPlugin, config: Mapping[str, str]) -> list[str]
 
 
 def masked(config: Mapping[str, str]) -> dict[str, str]:
-    """Return a stored configuration as it may be shown."""
-    return masked_settings(config, stored_secret_keys(config))
+    """Return a stored configuration as it may be shown. A reference to a config provider is no secret."""
+    declared = stored_secret_keys(config)
+    return with_references_shown(config, lambda settings: masked_settings(settings, declared))
 
 
 def stored_secret_keys(config: Mapping[str, str]) -> list[str]:
