@@ -165,6 +165,7 @@ nav:
           - Maintain a cluster: operate/maintain-a-cluster.md
           - Keep a cluster balanced: operate/balance-a-cluster.md
           - Grow into a cluster: operate/grow-a-cluster.md
+      - Declare a cluster in a file: operate/apply.md
       - Watch and limit:
           - Web console: operate/console.md
           - Health checks: operate/health.md
@@ -203,6 +204,7 @@ nav:
           - Analytics: reference/analytics.md
           - Tiered storage: reference/tiered-storage.md
           - Backup: reference/backup.md
+          - Manifests: reference/manifest.md
           - Security: reference/security.md
           - Metrics and health checks: reference/metrics.md
           - Test fixtures: reference/testing.md

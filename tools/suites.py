@@ -62,6 +62,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/chaos/test_sql.py": ("sql",),
     "tests/chaos/test_streams.py": ("streams",),
     "tests/cli/*": ("cli", "operations", "formats"),
+    "tests/cli/test_apply*.py": ("connect", "registry", "sql"),
     "tests/cli/test_backup*.py": ("backup",),
     "tests/cli/test_backup_restore_topic.py": ("registry", "sql"),
     "tests/cli/test_connect.py": ("connect",),

@@ -17,11 +17,12 @@ from ottla import __version__
 
 EXIT_CODES: Final = (
     "Exit codes: 0 success, 1 failure, 2 invalid usage or configuration, 3 cluster unreachable, "
-    "4 `connect verify` cannot tell, 130 interrupted, 141 broken pipe on stdout."
+    "4 `connect verify` cannot tell, 5 `plan --check` found changes, 130 interrupted, 141 broken pipe on stdout."
 )
 
 COMMANDS: Final = {
     "acl": ("ottla.cli.commands.acl", "Manage ACLs; explain why access is allowed or denied."),
+    "apply": ("ottla.cli.commands.apply:apply", "Change a cluster to match a TOML or YAML file."),
     "backup": ("ottla.cli.commands.backup", "Back up any Kafka cluster; restore it as of any moment."),
     "bench": ("ottla.cli.commands.bench", "Benchmark throughput and latency."),
     "cluster": ("ottla.cli.commands.cluster", "Inspect brokers and health; remove nodes; migrate."),
@@ -35,10 +36,12 @@ COMMANDS: Final = {
     "doctor": ("ottla.cli.commands.doctor", "Diagnose a cluster or a data directory."),
     "dump": ("ottla.cli.commands.dump", "Print the contents of data files."),
     "explain": ("ottla.cli.commands.explain", "Explain an error or a status message, and its fix."),
+    "export": ("ottla.cli.commands.apply:export", "Print the file that declares a cluster's layout."),
     "generate": ("ottla.cli.commands.generate", "Print files for Prometheus and Grafana."),
     "group": ("ottla.cli.commands.group", "Manage consumer groups and their offsets."),
     "offsets": ("ottla.cli.commands.offsets", "Show the start and end offsets of partitions."),
     "partition": ("ottla.cli.commands.partition", "List and reassign partitions; elect leaders."),
+    "plan": ("ottla.cli.commands.apply:plan", "Show how a cluster differs from a TOML or YAML file."),
     "produce": ("ottla.cli.commands.produce", "Send lines, JSON or CSV to a topic."),
     "profile": ("ottla.cli.commands.profile", "Manage connection profiles."),
     "query": ("ottla.cli.commands.query", "Query topics as tables, with standard SQL."),
@@ -65,7 +68,8 @@ class LazyGroup(click.Group):
     def get_command(self, ctx: click.Context, cmd_name: str) -> click.Command | None:
         if cmd_name not in COMMANDS:
             return None
-        command: click.Command = import_module(COMMANDS[cmd_name][0]).command
+        module, _, name = COMMANDS[cmd_name][0].partition(":")
+        command: click.Command = getattr(import_module(module), name or "command")
         return command
 
     def resolve_command(self, ctx: click.Context, args: list[str]) -> Any:

@@ -92,13 +92,6 @@ class KafkaBroker(TemporaryKafka):
         security = self._secured()
         self._administer(lambda admin: security.add_acls(admin, "deny", user, operations, resources))
 
-    def reset(self) -> None:
-        """Delete every topic, every group that has no members then, all schemas, connectors and SQL queries, and the
-        users and ACLs."""
-        super().reset()
-        if self._security is not None:
-            self._administer(self._security.reset)
-
     # -- private -----------------------------------------------------------------------------------------------------
 
     def _start_nodes(self, cleanup: ExitStack) -> str:
@@ -150,6 +143,10 @@ class KafkaBroker(TemporaryKafka):
 
     def _settle(self) -> None:
         """Return at once: a single broker answers a change only when it has applied it."""
+
+    def _reset_security(self) -> None:
+        if self._security is not None:
+            self._administer(self._security.reset)
 
     def _secured(self) -> "BrokerSecurity":
         if self._security is None:

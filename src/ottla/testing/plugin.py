@@ -1,7 +1,8 @@
 """The pytest plugin: the session fixtures ``kafka``, ``secure_kafka`` and ``kafka_cluster``.
 
 It works with pytest-xdist: every worker has its own brokers on free ports, with their own temporary directory. The ini
-option ``ottla_config`` contains settings for the brokers, one ``key=value`` per line.
+option ``ottla_config`` contains settings for the brokers, one ``key=value`` per line, and ``ottla_apply`` names a
+manifest that they get when they start.
 
 The hooks give each test and fixture a ``Scope``, also for a ``KafkaBroker`` that a user's own fixture has started. They
 are wrappers of the old style, because every run of pytest loads them, with whichever version of pluggy.
@@ -47,6 +48,12 @@ def pytest_addoption(parser: pytest.Parser) -> None:
         help="broker settings for the kafka fixtures, one key=value per line",
     )
     parser.addini(
+        "ottla_apply",
+        type="paths",
+        default=[],
+        help="manifests of `ottla apply` for the kafka fixtures, relative to the ini file",
+    )
+    parser.addini(
         "ottla_security_protocol",
         default="SASL_PLAINTEXT",
         help="protocol of the secure_kafka fixture: SASL_PLAINTEXT, or SASL_SSL with the extra ottla[secure]",
@@ -58,7 +65,7 @@ def kafka(request: pytest.FixtureRequest) -> "Iterator[KafkaBroker]":
     """A running broker: ``kafka.bootstrap_servers`` is its address, ``kafka.topic()`` makes a topic for one test."""
     from ottla.testing.broker import KafkaBroker  # noqa: PLC0415 - only for runs that use the fixture
 
-    yield from _running(KafkaBroker(config=_settings(request)))
+    yield from _running(KafkaBroker(config=_settings(request)), request)
 
 
 @pytest.fixture(scope="session")
@@ -67,7 +74,7 @@ def secure_kafka(request: pytest.FixtureRequest) -> "Iterator[KafkaBroker]":
     from ottla.testing.broker import KafkaBroker  # noqa: PLC0415 - as above
 
     protocol = request.config.getini("ottla_security_protocol")
-    yield from _running(KafkaBroker(config=_settings(request), security_protocol=protocol))
+    yield from _running(KafkaBroker(config=_settings(request), security_protocol=protocol), request)
 
 
 @pytest.fixture(scope="session")
@@ -75,7 +82,7 @@ def kafka_cluster(request: pytest.FixtureRequest) -> "Iterator[KafkaCluster]":
     """Three running brokers: ``kill(node_id)`` takes one down, ``resume()`` brings it back."""
     from ottla.testing.cluster import KafkaCluster  # noqa: PLC0415 - as above
 
-    yield from _running(KafkaCluster(config=_settings(request)))
+    yield from _running(KafkaCluster(config=_settings(request)), request)
 
 
 @pytest.hookimpl(hookwrapper=True)
@@ -116,7 +123,9 @@ def _settings(request: pytest.FixtureRequest) -> dict[str, str]:
     return parse_assignments(lines)
 
 
-def _running(brokers: K) -> Iterator[K]:
+def _running(brokers: K, request: pytest.FixtureRequest) -> Iterator[K]:
+    brokers.manifests = tuple(request.config.getini("ottla_apply"))
+
     def start_if_stopped() -> None:
         """Give the next test a broker after one has called ``stop``. The failure of a broker is reported once."""
         if not brokers.is_running:

@@ -63,6 +63,8 @@ class TemporaryKafka(ABC):
     """The methods of both ``KafkaBroker`` and ``KafkaCluster``. They can be called from any thread."""
 
     def __init__(self, config: Mapping[str, str] | None, *, replication_factor: int) -> None:
+        self.manifests: tuple[str | Path, ...] = ()
+        """The manifests that ``start`` and ``reset`` apply. Under pytest, those of the ini setting ``ottla_apply``."""
         self._config = dict(config or {})
         self._replication_factor = replication_factor
         self._names = count(1)
@@ -137,6 +139,11 @@ class TemporaryKafka(ABC):
                 scopes.after_each_test.append(self._delete_ended_topics)
                 cleanup.callback(scopes.after_each_test.remove, self._delete_ended_topics)
                 self._cleanup = cleanup.pop_all()
+        try:
+            self._apply_manifests()
+        except BaseException:
+            self.stop()
+            raise
 
     def stop(self) -> None:
         """Stop, delete all data and release the address. Raises the error if the broker has failed in the meantime."""
@@ -177,11 +184,31 @@ class TemporaryKafka(ABC):
             self._serving_clients().topics.create_fixed(name, partitions, config or {})
             return name
 
+    def apply(self, manifest: str | Path) -> None:
+        """Change the cluster to match a manifest, as `ottla apply --allow-losses` does. The result lasts until
+        ``reset``.
+
+        Raises ``ValueError`` for a file that cannot be read, and ``RuntimeError`` if it cannot be applied.
+        """
+        from ottla.testing.manifests import apply_manifest  # noqa: PLC0415 - only tests with a manifest need it
+
+        with self._lock:
+            self._serving_clients()
+            config = self._admin_config()
+        apply_manifest(Path(manifest), config, self._url_of)
+        with self._lock:
+            self._settle()
+
     def reset(self) -> None:
-        """Delete every topic, every group that has no members then, and all schemas, connectors and SQL queries."""
+        """Delete every topic, every group that has no members then, and all schemas, connectors and SQL queries.
+
+        A secured broker also loses its users and ACLs. Then the ``manifests`` are applied again.
+        """
         with self._lock:
             self.resume()
             self._serving_clients().reset()
+            self._reset_security()
+        self._apply_manifests()
 
     # -- for the two kinds -------------------------------------------------------------------------------------------
 
@@ -202,6 +229,9 @@ class TemporaryKafka(ABC):
 
     def _default_settings(self) -> dict[str, str]:
         return {**TEST_SETTINGS, SCHEMA_REGISTRY_URL: self._registry_socket.url}
+
+    def _reset_security(self) -> None:  # noqa: B027 - only a secured broker has users and ACLs
+        """Delete the users and ACLs."""
 
     def _admin_config(self) -> dict[str, str]:
         return self.client_config
@@ -265,6 +295,13 @@ class TemporaryKafka(ABC):
         finally:
             self._lock.release()
         return True
+
+    def _apply_manifests(self) -> None:
+        for manifest in self.manifests:
+            self.apply(manifest)
+
+    def _url_of(self, service: str) -> str:
+        return self.schema_registry_url if service == "registry" else self._service_url(service)
 
     def _service_url(self, name: str) -> str:
         with self._lock:

@@ -51,12 +51,16 @@ class Registry:
 
     def schemas(self, *, latest_only: bool, deleted: bool) -> list[SchemaRow]:
         """Return the schemas of all subjects, in the order of their names."""
-        found: dict[tuple[str, int], SchemaRow] = {}
+        return list(map(_row, self.documents(latest_only=latest_only, deleted=deleted)))
+
+    def documents(self, *, latest_only: bool, deleted: bool) -> list[dict[str, Any]]:
+        """Return the same schemas as the registry describes them, with their texts."""
+        found: dict[tuple[str, int], dict[str, Any]] = {}
         while True:
             chosen = f"latestOnly={_flag(latest_only)}&deleted={_flag(deleted)}&offset={len(found)}&limit={PAGE}"
-            page = [_row(schema) for schema in self._ask("GET", f"/schemas?{chosen}")]
+            page = self._ask("GET", f"/schemas?{chosen}")
             known = len(found)
-            found |= {(row.subject, row.version): row for row in page}
+            found |= {(schema["subject"], schema["version"]): schema for schema in page}
             if len(page) < PAGE or len(found) == known:
                 return [found[key] for key in sorted(found)]
 
@@ -83,6 +87,20 @@ class Registry:
             # Registries before 7.9 return the id only.
             answer = self._ask("POST", f"{path}?normalize={_flag(normalize)}", body)
         return _row({"subject": subject, **answer})
+
+    def find(self, subject: str, body: Mapping[str, Any]) -> int | None:
+        """Return the version that has a schema, or else one that has the same normal form."""
+        for normalize in (False, True):
+            try:
+                return int(
+                    self._client.ask("POST", f"/subjects/{_part(subject)}?normalize={_flag(normalize)}", body)[
+                        "version"
+                    ]
+                )
+            except RegistryClientError as error:
+                if not error.missing:
+                    raise failure_of(error) from None
+        return None
 
     def check(self, subject: str, body: Mapping[str, Any], version: str | None, *, normalize: bool) -> SchemaCheck:
         """Compare a schema with one version, or with all that registering compares it with."""

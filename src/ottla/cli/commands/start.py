@@ -24,13 +24,14 @@ from ottla.cli.options import log_level_option
 from ottla.cli.output.printing import say
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Mapping
 
     from ottla.broker.node import Node
     from ottla.cli.launch.declared_topics import DeclaredTopics
     from ottla.cli.launch.embedded_services import ServicesPlan
     from ottla.cli.launch.environment import StartEnvironment
     from ottla.cli.launch.secure_cluster import SecureCluster
+    from ottla.cli.manifest.startup import StartupManifest
     from ottla.config.broker import BrokerConfig
     from ottla.config.listeners import Listener
     from ottla.config.sources import Settings
@@ -49,6 +50,8 @@ class StartOptions(NamedTuple):
     brokers: int
     secure: bool
     topics: tuple[str, ...]
+    manifest: Path | None
+    manifest_topics: tuple[str, ...]
     use_environment: bool | None
     container: bool
     ends_with_stdin: bool
@@ -66,6 +69,7 @@ class Start(NamedTuple):
     services: ServiceChoice
     security: "SecureCluster | None"
     topics: "DeclaredTopics | None"
+    manifest: "StartupManifest | None"
 
 
 @click.command(name="start", context_settings={"help_option_names": ["-h", "--help"]})
@@ -107,6 +111,12 @@ class Start(NamedTuple):
     help="Create this topic unless it exists, before clients can connect; repeatable.",
 )
 @click.option(
+    "--apply",
+    "manifest",
+    type=click.Path(path_type=Path, dir_okay=False, exists=True),
+    help="Apply this manifest as `ottla apply` does, and then print `ready apply=FILE`.",
+)
+@click.option(
     "--env/--no-env",
     "use_environment",
     default=None,
@@ -121,6 +131,7 @@ class Start(NamedTuple):
     help="Use the defaults of the container image: all interfaces, its volumes, and --env.",
 )
 @click.option("--cluster-size", type=int, hidden=True, help="The number of brokers that start together.")
+@click.option("--manifest-topic", "manifest_topics", multiple=True, hidden=True, help="A topic of --apply, as JSON.")
 @click.option("--ends-with-stdin", is_flag=True, hidden=True, help="End when standard input is closed.")
 @click.option("--settings-from-stdin", is_flag=True, hidden=True, help="Read a JSON list of KEY=VALUE from stdin.")
 @click.option(
@@ -228,10 +239,11 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
         _check_local_cluster(config, secure=options.secure)
     elif not config.has_other_voters:
         _check_starts_alone(config)
-    topics = _declared_topics(options, config)
+    manifest = _read_manifest(options, config, security, cleanup)
+    topics = _declared_topics(options, config, manifest)
     if environment is not None:
         environment.mark(config.metadata_log_dir)
-    return Start(options=options, config=config, services=services, security=security, topics=topics)
+    return Start(options=options, config=config, services=services, security=security, topics=topics, manifest=manifest)
 
 
 def _with_environment(options: StartOptions, environment: "StartEnvironment") -> StartOptions:
@@ -258,17 +270,40 @@ def _add_container_service_settings(settings: "Settings") -> None:
     settings.add({key: value for key, value in defaults.items() if key not in settings.values}, CONTAINER)
 
 
-def _declared_topics(options: StartOptions, config: "BrokerConfig") -> "DeclaredTopics | None":
-    if not options.topics:
+def _read_manifest(
+    options: StartOptions, config: "BrokerConfig", security: "SecureCluster | None", cleanup: ExitStack
+) -> "StartupManifest | None":
+    if options.manifest is None:
         return None
+    if not config.is_broker:
+        raise click.UsageError("--apply needs the broker role, but process.roles is 'controller'")
+    from ottla.cli.manifest.startup import StartupManifest
+
+    return StartupManifest(options.manifest, config, None if security is None else security.login, cleanup)
+
+
+def _declared_topics(
+    options: StartOptions, config: "BrokerConfig", manifest: "StartupManifest | None"
+) -> "DeclaredTopics | None":
+    if not options.topics and not options.manifest_topics and manifest is None:
+        return None
+    import msgspec
+
     from ottla.cli.launch.declared_topics import DeclaredTopics, parse_declarations
+    from ottla.metadata.controller.topics import NewTopic
 
     topics = parse_declarations(options.topics)
     if not config.is_broker:
         # Compose files often give all nodes the same variables.
         say("warning: this node is only a controller, and creates no topics: declare them on a broker")
         return None
-    return DeclaredTopics(topics, config, options.cluster_size)
+    if manifest is None:
+        of_manifest = [msgspec.json.decode(topic, type=NewTopic) for topic in options.manifest_topics]
+    else:
+        of_manifest = manifest.topics(
+            None if config.has_other_voters or config.quorum.bootstrap_servers else options.brokers
+        )
+    return DeclaredTopics(topics, config, options.cluster_size, of_manifest)
 
 
 def _check_local_cluster(config: "BrokerConfig", *, secure: bool) -> None:
@@ -313,7 +348,7 @@ async def _serve_cluster(start: Start, cleanup: ExitStack) -> int:
     stop = asyncio.Event()
     stop_on_signals(stop)
     listener = config.broker_listeners[0]
-    chosen = start.services.plan(config)
+    chosen = _plan_services(start)
     scraped, data = node_metrics.with_console_listener(config, chosen), Path(config.log_dirs[0])
     try:
         plan = plan_cluster(
@@ -342,18 +377,29 @@ async def _serve_cluster(start: Start, cleanup: ExitStack) -> int:
 
     settings = start.options.assignments + node_metrics.login_assignments(scraped)
     settings += tuple(f"{key}={value}" for key, value in registry.items())
-    shared = SharedOptions(arguments=_node_arguments(start.options), settings=settings)
+    shared = SharedOptions(arguments=_node_arguments(start), settings=settings)
     return await run_cluster(plan, shared, stop, on_ready)
 
 
-def _node_arguments(options: StartOptions) -> tuple[str, ...]:
+def _plan_services(start: Start) -> "ServicesPlan | None":
+    plan = start.services.plan(start.config)
+    if start.manifest is not None:
+        start.manifest.check_services(plan)
+    return plan
+
+
+def _node_arguments(start: Start) -> tuple[str, ...]:
     """Return the options that all nodes of ``--brokers`` get."""
+    import msgspec
+
+    options = start.options
     arguments = ["--log-level", options.log_level]
     if options.config_file is not None:
         arguments += ["--config", str(options.config_file)]
-    if options.topics:
+    if start.topics is not None:
         arguments += ["--cluster-size", str(options.brokers)]
         arguments += [f"--topic={topic}" for topic in options.topics]
+        arguments += [f"--manifest-topic={msgspec.json.encode(topic).decode()}" for topic in start.topics.of_manifest]
     return tuple(arguments)
 
 
@@ -396,7 +442,7 @@ async def _serve(start: Start, cleanup: ExitStack) -> int:
 
     config = start.config
     security = start.security
-    chosen = start.services.plan(config)
+    chosen = _plan_services(start)
     if security is not None:
         security.prepare(config, 1)
     _check_service_stores(chosen)
@@ -473,14 +519,25 @@ def _start_services(
     holds_records: "Callable[[str], bool]",
     metrics_urls: tuple[str, ...],
 ) -> "ServicesProcess | None":
+    """Start the services, and then apply the manifest."""
+    urls: dict[str, str] = {}
+
+    def on_listening(addresses: "Mapping[str, str]") -> None:
+        urls.update(addresses)
+        if start.security is not None:
+            start.security.save_profile(bootstrap, addresses)
+
+    process = None
     if plan is None:
         start.services.say_if_off(start.config)
-        return None
-    from ottla.cli.launch.embedded_services import start_services
+    else:
+        from ottla.cli.launch.embedded_services import start_services
 
-    on_listening = None if start.security is None else partial(start.security.save_profile, bootstrap)
-    in_container = start.options.container
-    return start_services(plan, bootstrap, holds_records, metrics_urls, on_listening, in_container=in_container)
+        in_container = start.options.container
+        process = start_services(plan, bootstrap, holds_records, metrics_urls, on_listening, in_container=in_container)
+    if start.manifest is not None:
+        start.manifest.begin(bootstrap, urls)
+    return process
 
 
 def _own_address(node: "Node") -> str:

@@ -41,6 +41,21 @@ class ConnectClient:
     def connector(self, name: str) -> ConnectorRow:
         return _row(self.call("GET", name, "/status"), self.call("GET", name, "/config"))
 
+    def configs(self) -> dict[str, dict[str, Any]]:
+        """Return the configuration of each connector."""
+        expanded = self._request("GET", "/connectors?expand=info")
+        return {name: parts["info"]["config"] for name, parts in sorted(expanded.items())}
+
+    def plugin_settings(self, plugin: str) -> list[dict[str, Any]]:
+        """Return the definitions of a plugin's settings."""
+        return list(self._request("GET", f"/connector-plugins/{quote(plugin, safe='')}/config"))
+
+    def validate(self, config: Mapping[str, str]) -> list[dict[str, Any]]:
+        """Return the ``name``, the ``value`` as the worker shows it, and the ``errors`` of each setting."""
+        plugin = quote(config["connector.class"], safe="")
+        report = self._request("PUT", f"/connector-plugins/{plugin}/config/validate", config)
+        return [setting["value"] for setting in report["configs"] if setting["value"]]
+
     def create(self, name: str, config: dict[str, str], initial_state: str | None) -> None:
         state = {"initial_state": initial_state} if initial_state else {}
         self._request("POST", "/connectors", {"name": name, "config": config, **state})

@@ -1,4 +1,4 @@
-"""The topics of `ottla start --topic` and ``KAFKA_CREATE_TOPICS``, which exist before the broker accepts a client.
+"""The topics of `--topic`, `--apply` and ``KAFKA_CREATE_TOPICS``, which exist before the broker accepts a client.
 
 A declaration is ``NAME[:PARTITIONS[:REPLICAS]][:KEY=VALUE]...``, for example ``orders:6:retention.ms=86400000``. A
 topic that exists is never changed. If it differs from its declaration the broker warns and starts, because only a
@@ -84,16 +84,24 @@ def _parse_declaration(text: str) -> NewTopic:
 class DeclaredTopics:
     """Creates the declared topics of one node. Every node of a cluster may declare the same ones."""
 
-    def __init__(self, topics: Sequence[NewTopic], config: BrokerConfig, cluster_size: int | None = None) -> None:
-        """``cluster_size`` is the number of brokers that start together, if it is known."""
+    def __init__(
+        self,
+        topics: Sequence[NewTopic],
+        config: BrokerConfig,
+        cluster_size: int | None = None,
+        of_manifest: Sequence[NewTopic] = (),
+    ) -> None:
+        """``cluster_size`` is the number of brokers that start together, if it is known. The topics ``of_manifest`` get
+        no warning, because they are changed once the broker runs."""
         self._topics = topics
+        self.of_manifest = of_manifest
         self._config = config
         self._cluster_size = cluster_size
         self._seconds_max = config.registration.initial_timeout_ms / 1000
 
     async def create(self, creator: TopicCreator) -> None:
         """Create the missing topics, and warn of those that differ. Raises ``Failure``."""
-        missing = [topic for topic in self._topics if topic.name not in creator.image().topics]
+        missing = [topic for topic in (*self._topics, *self.of_manifest) if topic.name not in creator.image().topics]
         if missing:
             await self._wait_for_brokers(creator, missing)
             try:
@@ -158,7 +166,9 @@ async def _create_topic(creator: TopicCreator, topic: NewTopic) -> None:
         except KafkaError as error:
             if error.code is not ErrorCode.TOPIC_ALREADY_EXISTS and error.code not in _RETRIABLE:
                 message = f"cannot create the declared topic {topic.name}: {error.message}"
-                raise Failure(message, "change its declaration in --topic or KAFKA_CREATE_TOPICS.") from None
+                raise Failure(
+                    message, "change its declaration in --topic, KAFKA_CREATE_TOPICS or the manifest."
+                ) from None
             await asyncio.sleep(POLL_SECONDS)
         else:
             partitions = count_text(creation.partitions, "partition")

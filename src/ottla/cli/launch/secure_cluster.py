@@ -68,6 +68,11 @@ class SecureCluster:
         """The settings for the node processes of ``--brokers``."""
         return tuple(f"{key}={value}" for key, value in (SECURE_LISTENERS | self.settings).items())
 
+    @property
+    def login(self) -> dict[str, str]:
+        """The client settings of the administrator."""
+        return client_settings(ADMIN, self._password, self._ca_file)
+
     def prepare(self, config: BrokerConfig, brokers: int) -> None:
         """Mark the data directories of all nodes as secured, and write the credentials."""
         others = (node_directory(self._directory, number) for number in range(2, brokers + 1))
@@ -95,8 +100,7 @@ class SecureCluster:
             known = profiles.read(path)
             name = self._profile_name(known)
             urls = {key: service_urls[service] for service, key in _URL_KEYS.items() if service in service_urls}
-            login = client_settings(ADMIN, self._password, self._ca_file)
-            profile = {"bootstrap.servers": bootstrap, **urls, **login, OWN_ADDRESSES_ONLY: "true"}
+            profile = {"bootstrap.servers": bootstrap, **urls, **self.login, OWN_ADDRESSES_ONLY: "true"}
             profiles.write(
                 path, replace(known, current=known.current or name, profiles=known.profiles | {name: profile})
             )

@@ -369,3 +369,22 @@ class MigrationState(Struct, frozen=True, kw_only=True):
     new_nodes: list[int]
     checks: list[HealthRow]
     new_node: NewNode | None
+
+
+class ChangeRow(Struct, frozen=True, kw_only=True):
+    """``action`` is create, update, recompute or delete. A change with ``losses`` needs `--allow-losses`."""
+
+    action: str
+    kind: str
+    name: str
+    details: list[str]
+    losses: list[str]
+    applied: bool
+
+
+class PlanReport(Struct, frozen=True, kw_only=True):
+    """The changes are in the order in which they are made. With ``problems``, none is."""
+
+    changes: list[ChangeRow]
+    problems: list[str]
+    warnings: list[str]

@@ -10,6 +10,12 @@ _PLAIN: Final = re.compile(r"[A-Za-z_/][A-Za-z0-9_./-]*\Z")
 _NOT_TEXT: Final = frozenset(("null", "true", "false", "yes", "no", "on", "off", "y", "n"))
 
 
+class Block(str):
+    """Text to write without escapes. It is printable, begins with no space, and ends with at most one line break."""
+
+    __slots__ = ()
+
+
 def to_yaml(value: Any) -> str:
     """Format built-in types as a document."""
     if isinstance(value, dict | list) and value:
@@ -24,6 +30,9 @@ def _lines(value: Any) -> list[str]:
 
 
 def _entry(head: str, item: Any) -> list[str]:
+    if isinstance(item, Block):
+        indicator = "|" if item.endswith("\n") else "|-"
+        return [f"{head} {indicator}", *(f"  {line}" for line in item.splitlines())]
     if isinstance(item, dict | list) and item:
         return [head, *(f"  {line}" for line in _lines(item))]
     return [f"{head} {_scalar(item)}"]

@@ -44,6 +44,12 @@ class Script:
             message += "."
         return f"{message} In: {statement.excerpt}"
 
+    def place(self, statement: Statement) -> str:
+        """Return the file and the line of a statement's first token."""
+        leading_space = len(statement.text) - len(_without_leading_space(statement.text))
+        line, _ = self._place(statement.position + leading_space)
+        return f"{self._name}, line {line}"
+
     def _locate(self, message: str, statement: Statement) -> str:
         prefix = f"{self._name}, " if self._name else ""
         if (found := _PLACE.match(message)) is not None:
@@ -55,9 +61,7 @@ class Script:
             return f"{prefix}line {line}:{column}: {message[found.end() :]}"
         if not self._name:
             return message
-        leading_space = len(statement.text) - len(_without_leading_space(statement.text))
-        line, _ = self._place(statement.position + leading_space)
-        return f"{prefix}line {line}: {message}"
+        return f"{self.place(statement)}: {message}"
 
     def _place(self, position: int) -> tuple[int, int]:
         return self._text.count("\n", 0, position) + 1, position - self._text.rfind("\n", 0, position)

@@ -1,0 +1,1 @@
+"""The manifest as a TOML or YAML file."""

@@ -1,0 +1,67 @@
+"""The SQL of a manifest on a SQL server, through ksqlDB's API."""
+
+import time
+from collections.abc import Callable, Collection, Mapping
+from typing import Final
+
+from ottla.cli.manifest.changes import Change, Findings
+from ottla.cli.manifest.model import Manifest, Topic
+from ottla.cli.manifest.sql.difference import SqlPlan, SqlRequest, exported_statements, plan_sql
+from ottla.cli.manifest.sql.rehearsal import needs_recomputation
+from ottla.cli.manifest.sql.server import LOOKUPS, Server, server_of
+from ottla.cli.manifest.sql.statements import Statement
+from ottla.cli.sql.client import SqlClient, StatementError
+from ottla.sql.scripts.requests import Entity
+
+RETRY_SECONDS: Final = 0.25
+
+
+class Queries:
+    """Plans and makes the changes of one manifest. Methods raise ``Failure``."""
+
+    def __init__(self, client: SqlClient, declared: Manifest) -> None:
+        self._client = client
+        self._declared = declared
+
+    def export(self, topics: Mapping[str, Topic], findings: Findings) -> tuple[Statement, ...]:
+        return exported_statements(self._read(), topics, findings)
+
+    def plan(self, topics: Collection[str], findings: Findings) -> SqlPlan:
+        return plan_sql(self._declared, self._read(), topics, findings)
+
+    def make(self, change: Change[SqlRequest], wait_seconds: float, tell: Callable[[str], None]) -> None:
+        """Run a statement. Wait for an earlier recomputation to switch, or for a connector to create its topic."""
+        request = change.request
+        retries = round(wait_seconds / RETRY_SECONDS)
+        for attempt in range(retries + 1):
+            # The plan has tried the statement on the results of all recomputations, which a server has only later.
+            may_succeed_later = request.waits_for_connector or self._is_recomputing()
+            try:
+                entities = self._run(request)
+                break
+            except StatementError as error:
+                if attempt == retries or not may_succeed_later:
+                    raise
+                if attempt == 0:
+                    tell(f"waiting up to {wait_seconds:g} s to {change}: {error.message}")
+            time.sleep(RETRY_SECONDS)
+        for entity in entities:
+            if (message := entity.get("commandStatus", {}).get("message", "")).startswith("Recomputing"):
+                tell(message)
+            for warning in entity.get("warnings", ()):
+                tell(f"warning: {change.kind} {change.name}: {warning['message']}")
+
+    def _run(self, request: SqlRequest) -> list[Entity]:
+        try:
+            return self._client.run(request.text, request.properties, {})
+        except StatementError as error:
+            if request.fallback is None or not needs_recomputation(error.message):
+                raise
+        return self._client.run(request.fallback, request.properties, {})
+
+    def _is_recomputing(self) -> bool:
+        [listing] = self._client.run("SHOW QUERIES;", {}, {})
+        return any(query.get("recomputation") == "CATCHING_UP" for query in listing["queries"])
+
+    def _read(self) -> Server:
+        return server_of(self._client.run(LOOKUPS, {}, {}))

@@ -1,0 +1,270 @@
+"""The statements that turn a server's streams, tables and queries into the declared ones, and their order.
+
+A changed query is replaced if it can resume from the state of the running one, and else recomputed. Changes are tried
+in the order of their dependencies, and one that fails is tried again after the others. So a new column is added from
+the source downwards, and an old one is removed from the last reader upwards.
+"""
+
+from collections.abc import Collection, Iterator, Mapping
+from typing import Final
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.cli.manifest.changes import Action, Change, Findings, Phase
+from ottla.cli.manifest.difference import is_sink, named_topics
+from ottla.cli.manifest.model import Manifest, Topic
+from ottla.cli.manifest.sql.rehearsal import Outcome, Rehearsal
+from ottla.cli.manifest.sql.server import PROCESSING_LOG, Server, is_builtin, own_properties
+from ottla.cli.manifest.sql.statements import Statement, in_dependency_order, is_same, quoted, without_options
+from ottla.masking.statements import masked_statements
+from ottla.sql.errors import SqlError
+from ottla.sql.metastore.options import topic_options
+from ottla.sql.parser import statement_ast as nodes
+from ottla.sql.properties import STREAMS_PROPERTIES
+
+_OLD_RESULTS: Final = "keep getting the old results until you move them to the new topics"
+
+
+class SqlRequest(Struct, frozen=True, kw_only=True):
+    text: str
+    properties: Mapping[str, str] = {}
+    fallback: str | None = None
+    """The RECOMPUTE to send if the server refuses ``text`` and advises that."""
+    waits_for_connector: bool = False
+    """The topic, or the schema of its records, may appear only when a source connector has started."""
+
+
+class SqlPlan(Struct, frozen=True, kw_only=True):
+    """``topics`` are those that streams, tables and queries use afterwards."""
+
+    changes: list[Change[SqlRequest]]
+    topics: set[str]
+
+
+def plan_sql(declared: Manifest, server: Server, topics: Collection[str], findings: Findings) -> SqlPlan:
+    """Return the changes in their order. ``topics`` are those of the cluster."""
+    planner = _Planner(declared, server, topics, findings)
+    changes = planner.changes()
+    findings.warnings += _warnings(declared, server)
+    in_use = {topic for statement in planner.current.values() for topic in statement.topics}
+    in_use |= {query.topic for query in server.replaced if ("relation", query.name) in planner.current}
+    return SqlPlan(changes=changes, topics=in_use | planner.old_topics)
+
+
+def exported_statements(server: Server, topics: Mapping[str, Topic], findings: Findings) -> tuple[Statement, ...]:
+    """Return statements that give the same streams and tables on an empty cluster that gets these topics."""
+    for name in server.unreadable:
+        findings.warnings.append(f"the statement of {name} cannot be read, and is left out")
+    exported = []
+    for statement in in_dependency_order(server.statements):
+        node = statement.node
+        if isinstance(node, nodes.CreateSource | nodes.CreateAs):
+            node = without_options(node, _contradicted_options(node, topics.get(str(statement.topic))))
+            if statement.topic != statement.stated_topic:
+                node = replace(node, options=node.options | {"KAFKA_TOPIC": statement.topic})
+            exported.append(statement if node == statement.node else statement.rewritten(node))
+        else:
+            exported.append(statement)
+    return tuple(statement for statement in exported if not is_builtin(statement))
+
+
+class _Planner:
+    """``current`` has the statements that the server has after the changes so far."""
+
+    def __init__(self, declared: Manifest, server: Server, topics: Collection[str], findings: Findings) -> None:
+        self._declared = declared
+        self._server = server
+        self._topics = topics
+        self._findings = findings
+        self._rehearsal = Rehearsal(server, topics, declared.schemas)
+        self._has_source_connector = not all(map(is_sink, declared.connectors.values()))
+        self.current = {statement.key: statement for statement in server.statements}
+        self.old_topics: set[str] = set()
+
+    def changes(self) -> list[Change[SqlRequest]]:
+        wanted = {statement.key for statement in self._declared.sql}
+        unwanted = [each for each in in_dependency_order(self._server.statements) if self._is_unwanted(each)]
+        pending = [*reversed(unwanted), *filter(self._differs, in_dependency_order(self._declared.sql))]
+        changes: list[Change[SqlRequest]] = []
+        while True:
+            refused: list[tuple[Statement, SqlError]] = []
+            for statement in pending:
+                try:
+                    changes.append(self._define(statement) if statement.key in wanted else self._remove(statement))
+                except SqlError as error:
+                    refused.append((statement, error))
+            if len(refused) == len(pending):
+                break
+            pending = [statement for statement, _ in refused]
+        names = {statement.node.name for statement in pending if statement.key[0] == "relation"}
+        # A statement that reads a refused one would only repeat its problem.
+        first = [(each, refusal) for each, refusal in refused if names.isdisjoint(each.needs)] or refused
+        for statement, refusal in first:
+            place = f"{statement.place}: " if statement.place else ""
+            reason = str(refusal).partition(": ")[2] if refusal.at else str(refusal)
+            self._findings.problems.append(f"{place}{statement.kind} {statement.node.name}: {reason}")
+        return changes
+
+    def _is_unwanted(self, live: Statement) -> bool:
+        declared = self._declared
+        if is_builtin(live) or any(statement.key == live.key for statement in declared.sql):
+            return False
+        # Otherwise a changed INSERT would run beside its earlier form.
+        targets = {statement.node.name for statement in declared.sql if statement.key[0] == "insert"}
+        return declared.is_owner("sql", live.node.name) or (live.key[0] == "insert" and live.node.name in targets)
+
+    def _differs(self, statement: Statement) -> bool:
+        live = self.current.get(statement.key)
+        if live is None or not is_same(statement, live) or self._new_columns(statement, live):
+            return True
+        kept = {name: value for name, value in statement.properties.items() if name in STREAMS_PROPERTIES}
+        if live.query_id is None or own_properties(kept, self._server.defaults) == live.properties:
+            return False
+        if isinstance(statement.node, nodes.InsertSelect):
+            self._findings.warnings.append(
+                f"{statement.place}: {live.query_id} runs with other properties, and an INSERT cannot be replaced"
+            )
+            return False
+        return True
+
+    def _new_columns(self, statement: Statement, live: Statement) -> list[str]:
+        """Return the columns that the declared schema has gained since the server inferred those of a statement."""
+        try:
+            columns = self._rehearsal.columns_from_schemas(statement) or ()
+        except SqlError:
+            return []
+        names = [column.name for column in columns]
+        has_all_present = names[: len(live.columns)] == [column.name for column in live.columns]
+        return names[len(live.columns) :] if has_all_present and not statement.is_read_only else []
+
+    def _define(self, statement: Statement) -> Change[SqlRequest]:
+        node, live = statement.node, self.current.get(statement.key)
+        is_unreadable = statement.key[0] == "relation" and node.name in self._server.unreadable
+        exists = live is not None or is_unreadable
+        for name in sorted(statement.needs):
+            if ("relation", name) not in self.current and name not in (*self._server.unreadable, PROCESSING_LOG):
+                raise SqlError(f"unknown stream or table {name!r}: neither the file nor the server has it")
+        waits = self._check_topic(statement)
+        outcome = self._rehearsal.define(statement, exists=exists)
+        keeps_topic = live is not None and outcome.way != "recompute"
+        self.current[statement.key] = replace(statement, topic=live.topic if live and keeps_topic else None)
+        self.old_topics.update(outcome.old_topics)
+        self._findings.warnings += [f"{statement.kind} {node.name}: {warning}" for warning in outcome.warnings]
+        action: Action = "recompute" if outcome.way == "recompute" else "update" if exists else "create"
+        request, losses = _request(statement, outcome, exists=exists)
+        details = [f"- {_one_line(live.text)}"] if live is not None else []
+        details.append(f"+ {_one_line(statement.text)}")
+        if live is not None and (columns := self._new_columns(statement, live)):
+            details.append(f"new columns from its schema: {', '.join(columns)}")
+        if outcome.way == "unchecked":
+            details.append("only the server can check this statement, when it is applied")
+        return Change(
+            phase=Phase.SQL,
+            action=action,
+            kind=statement.kind,
+            name=node.name,
+            request=replace(request, properties=statement.properties, waits_for_connector=waits),
+            details=(*details, *filter(None, [outcome.reason])),
+            losses=losses,
+        )
+
+    def _check_topic(self, statement: Statement) -> bool:
+        """Raise ``SqlError`` if the server would refuse the topic. Return True if a connector may be needed first."""
+        node, name = statement.node, str(statement.stated_topic)
+        if not isinstance(node, nodes.CreateSource | nodes.CreateAs):
+            return False
+        if options := _contradicted_options(node, self._declared.topics.get(name)):
+            raise SqlError(f"the file declares topic {name} in another way: omit {', '.join(options)}")
+        if isinstance(node, nodes.CreateAs):
+            return False
+        is_written = any(name in other.topics for other in self.current.values())
+        is_missing = not (is_written or name in self._topics or name in self._declared.topics)
+        if is_missing and "PARTITIONS" not in node.options and not self._has_source_connector:
+            raise SqlError(f"topic {name!r} does not exist: declare it under topics")
+        return self._has_source_connector and (is_missing or self._rehearsal.has_unknown_columns(statement))
+
+    def _remove(self, statement: Statement) -> Change[SqlRequest]:
+        name = statement.node.name
+        users = sorted({other.node.name for other in self.current.values() if name in other.needs})
+        if statement.key[0] == "relation" and users:
+            raise SqlError(f"the file owns it and does not declare it, but it is used by {', '.join(users)}")
+        self._rehearsal.remove(statement)
+        del self.current[statement.key]
+        text = f"DROP {statement.kind.upper()} {quoted(name)};"
+        losses = ["Its definition is deleted."]
+        if statement.key[0] == "insert":
+            text = f"TERMINATE {quoted(str(statement.query_id))};"
+            losses = ["Its rows stay. A changed INSERT reads its sources from the beginning, and may repeat them."]
+        if statement.query_id is not None:
+            losses.append(f"The query {statement.query_id} is terminated, and its state and offsets are deleted.")
+        return Change(
+            phase=Phase.SQL,
+            action="delete",
+            kind=statement.kind,
+            name=name,
+            request=SqlRequest(text=text),
+            details=(f"- {_one_line(statement.text)}",),
+            losses=tuple(losses),
+        )
+
+
+def _request(statement: Statement, outcome: Outcome, *, exists: bool) -> tuple[SqlRequest, tuple[str, ...]]:
+    """Return what to send for a declared statement, and its losses."""
+    node = statement.node
+    if isinstance(node, nodes.CreateType) and exists:
+        return SqlRequest(text=f"DROP TYPE {quoted(node.name)}; {statement.text}"), ()
+    if not exists:
+        return SqlRequest(text=statement.text), ()
+    if outcome.way == "recompute":
+        topics = ", ".join(outcome.old_topics)
+        loss = f"The results are computed again from the sources. Consumers and sinks of {topics} {_OLD_RESULTS}."
+        return SqlRequest(text=statement.with_verb("RECOMPUTE")), (loss,)
+    text = statement.with_verb("CREATE OR REPLACE")
+    if outcome.way == "unchecked" and isinstance(node, nodes.CreateAs):
+        loss = f"If the query cannot resume from its state, it is recomputed. Then consumers and sinks {_OLD_RESULTS}."
+        return SqlRequest(text=text, fallback=statement.with_verb("RECOMPUTE")), (loss,)
+    return SqlRequest(text=text), ()
+
+
+def _contradicted_options(node: nodes.CreateSource | nodes.CreateAs, topic: Topic | None) -> list[str]:
+    """Return the options for which a server refuses a statement whose topic exists already."""
+    if topic is None:
+        return []
+    stated = topic_options(node.options)
+    policy = ",".join(sorted(part.strip() for part in topic.config.get("cleanup.policy", "delete").split(",")))
+    contradicts = {
+        "PARTITIONS": topic.partitions is not None and stated.partitions not in (None, topic.partitions),
+        "REPLICAS": topic.replicas is not None and (stated.replicas or 0) > topic.replicas,
+        "RETENTION_MS": stated.retention_ms is not None
+        and str(stated.retention_ms) != topic.config.get("retention.ms"),
+        "CLEANUP_POLICY": stated.cleanup_policy not in (None, policy),
+    }
+    return [name for name, is_contradicted in contradicts.items() if is_contradicted]
+
+
+def _warnings(declared: Manifest, server: Server) -> Iterator[str]:
+    """Yield what matches the file, but does not do what the file suggests."""
+    live = {statement.key: statement for statement in server.statements}
+    for statement in declared.sql:
+        node, stated = statement.node, statement.stated_topic
+        if not isinstance(node, nodes.CreateAs):
+            continue
+        topic = declared.topics.get(str(stated))
+        if node.kind == "TABLE" and topic is not None and "compact" not in topic.config.get("cleanup.policy", ""):
+            yield f"topic {stated} holds the table {node.name}, but is not compacted: declare cleanup.policy=compact"
+        present = live.get(statement.key)
+        if present is None:
+            continue
+        if present.query_id is None and isinstance(present.node, nodes.CreateAs):
+            yield f"the query of {node.name} was terminated: to start it again, run RECOMPUTE {node.kind} {node.name}"
+        for name, config in declared.connectors.items():
+            if present.topic != stated and is_sink(config) and stated in named_topics(config):
+                yield f"connector {name} reads {stated}, but a recomputation has moved {node.name} to {present.topic}"
+    for query in server.replaced:
+        if any(statement.node.name == query.name for statement in declared.sql):
+            yield f"{query.id} still writes the old results to {query.topic}: when nothing reads them, TERMINATE it"
+
+
+def _one_line(text: str) -> str:
+    return " ".join(masked_statements(text).split())

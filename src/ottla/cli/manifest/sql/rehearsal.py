@@ -1,0 +1,201 @@
+"""Tries statements on a copy of a server's catalog, with the server's own planner.
+
+A server can explain one statement, but not a series in which each needs the result of the one before. Only the server
+knows its users' functions and the schemas that are not declared, so a statement that depends on them is not checked.
+"""
+
+import re
+from collections.abc import Collection, Mapping
+from contextlib import suppress
+from itertools import count
+from typing import Final, Literal
+
+from msgspec import Struct
+from msgspec.structs import replace
+
+from ottla.cli.manifest.model import Subject
+from ottla.cli.manifest.sql.server import Server
+from ottla.cli.manifest.sql.statements import Statement, in_dependency_order
+from ottla.formats.framing import Part
+from ottla.formats.registry_client import RegisteredSchema
+from ottla.sql.errors import SqlError
+from ottla.sql.formats.layout import uses_registry
+from ottla.sql.metastore.catalog import Catalog
+from ottla.sql.metastore.compatibility import replacement_warnings
+from ottla.sql.metastore.inference import registered_part
+from ottla.sql.metastore.recomputation import resolve_recompute, switch_to
+from ottla.sql.metastore.resolution import Request, resolve
+from ottla.sql.metastore.with_clause import SOURCE_PROPERTIES, check_properties, format_of
+from ottla.sql.parser import statement_ast as nodes
+from ottla.sql.parser.data_types import parse_data_type
+from ottla.sql.plan.commands import Change
+from ottla.sql.plan.relation import Column, Format
+
+_PARTS: Final[tuple[Part, ...]] = ("key", "value")
+_SCHEMA_TYPES: Final = {"AVRO": "AVRO", "JSON_SR": "JSON"}
+"""By SQL's format. The columns of Protobuf may depend on which message the records have."""
+_UNKNOWN_FUNCTION: Final = re.compile(r"unknown function '([^']+)'")
+
+
+class Outcome(Struct, frozen=True, kw_only=True):
+    """How a statement can be carried out."""
+
+    way: Literal["create", "replace", "recompute", "unchecked"]
+    reason: str = ""
+    """Why a recomputation is needed."""
+    old_topics: tuple[str, ...] = ()
+    """Those that a recomputation leaves."""
+    warnings: tuple[str, ...] = ()
+
+
+def needs_recomputation(message: str) -> bool:
+    """Return True if this refusal of CREATE OR REPLACE advises RECOMPUTE."""
+    return "write RECOMPUTE" in message
+
+
+class Rehearsal:
+    """A method that raises ``SqlError`` has changed nothing."""
+
+    def __init__(self, server: Server, topics: Collection[str], subjects: Mapping[str, Subject]) -> None:
+        """``topics`` are those of the cluster, and ``subjects`` the declared ones."""
+        self._subjects = subjects
+        self._server = server
+        self._topics = frozenset(topics)
+        self._catalog = Catalog()
+        self._catalog.types = {
+            each.node.name: each.node.type for each in server.statements if isinstance(each.node, nodes.CreateType)
+        }
+        self._numbers = count()
+        self._query_ids: dict[tuple[str, str], str] = {}
+        for statement in in_dependency_order(server.statements):
+            with suppress(SqlError):
+                self._replay(statement)
+
+    def has_unknown_columns(self, statement: Statement) -> bool:
+        """Return True if the server will infer columns from something other than a declared schema."""
+        return bool(self._inferred_formats(statement)) and self.columns_from_schemas(statement) is None
+
+    def columns_from_schemas(self, statement: Statement) -> tuple[Column, ...] | None:
+        """Return all columns of a statement that infers some, if declared schemas decide them."""
+        formats = self._inferred_formats(statement)
+        if not formats:
+            return None
+        inferred: dict[Part, tuple[Column, ...]] = {"key": (), "value": ()}
+        for part, serialization in formats.items():
+            versions = self._subjects.get(f"{statement.stated_topic}-{part}", Subject()).versions
+            is_by_subject = serialization.schema_id is None and serialization.envelope is None
+            if not (is_by_subject and versions) or versions[-1].references:
+                return None
+            if versions[-1].type != _SCHEMA_TYPES.get(serialization.name):
+                return None
+            schema = RegisteredSchema(0, versions[-1].type, versions[-1].text)
+            columns = registered_part(serialization, part, schema).columns
+            # As they would be read from a server, with which they are compared.
+            inferred[part] = tuple(replace(each, type=parse_data_type(str(each.type))) for each in columns)
+        assert isinstance(statement.node, nodes.CreateSource)
+        return (*inferred["key"], *statement.node.columns, *inferred["value"])
+
+    def define(self, statement: Statement, *, exists: bool) -> Outcome:
+        """Try a new statement, or one that takes the place of another."""
+        node = statement.node
+        if isinstance(node, nodes.CreateType):
+            self._catalog.types[node.name] = node.type
+            return Outcome(way="replace" if exists else "create")
+        needed = statement.needs | ({node.name} if exists else set())
+        if self.has_unknown_columns(statement) or not needed <= self._catalog.definitions.keys():
+            return self._unchecked(statement)
+        if (columns := self.columns_from_schemas(statement)) is not None:
+            statement = replace(statement, node=replace(node, columns=columns))
+        try:
+            return self._replace(statement) if exists else self._create(statement)
+        except SqlError as error:
+            function = _UNKNOWN_FUNCTION.search(str(error))
+            if function is not None and function[1].upper() in self._server.functions:
+                return self._unchecked(statement)
+            raise
+
+    def remove(self, statement: Statement) -> None:
+        """Remove a statement that no other one needs."""
+        query = self._catalog.query_of(statement.node.name)
+        if isinstance(statement.node, nodes.InsertSelect):
+            self._catalog.apply(Change(message="", terminated=(self._query_ids.get(statement.key, ""),)))
+        elif not isinstance(statement.node, nodes.CreateType):
+            terminated = () if query is None else (query.id,)
+            self._catalog.apply(Change(message="", dropped=statement.node.name, terminated=terminated))
+
+    def _inferred_formats(self, statement: Statement) -> dict[Part, Format]:
+        """Return the formats of the parts whose columns are inferred."""
+        if not isinstance(node := statement.node, nodes.CreateSource):
+            return {}
+        check_properties(node.options, SOURCE_PROPERTIES)
+        undeclared = [part for part in _PARTS if all(column.role != part for column in node.columns)]
+        formats = {part: format_of(node.options, part, self._properties(statement)) for part in undeclared}
+        return {part: each for part, each in formats.items() if uses_registry(each) or each.envelope is not None}
+
+    def _replay(self, statement: Statement) -> None:
+        """Add a server's statement, unless planning it now gives other columns than it has."""
+        node = statement.node
+        if isinstance(node, nodes.CreateType):
+            return
+        if isinstance(node, nodes.InsertSelect):
+            self._create(statement)
+            return
+        node = replace(node, options=node.options | {"KAFKA_TOPIC": statement.topic})
+        if isinstance(node, nodes.CreateSource):
+            node = replace(node, columns=statement.columns)
+        elif statement.query_id is None:
+            return
+        change = self._resolve(statement, node)
+        assert change.definition is not None
+        if set(change.definition.relation.columns) == set(statement.columns):
+            renamed = {str(statement.stated_topic): change.definition.relation.topic}
+            self._catalog.apply(replace(change, definition=replace(change.definition, renamed_topics=renamed)))
+
+    def _create(self, statement: Statement) -> Outcome:
+        change = self._resolve(statement, statement.node)
+        self._catalog.apply(change)
+        if change.query is not None:
+            self._query_ids[statement.key] = change.query.id
+        return Outcome(way="create")
+
+    def _replace(self, statement: Statement) -> Outcome:
+        node = statement.node
+        assert isinstance(node, nodes.CreateSource | nodes.CreateAs)
+        old = self._catalog.query_of(node.name)
+        try:
+            change = self._resolve(statement, replace(node, or_replace=True, if_not_exists=False))
+        except SqlError as error:
+            if isinstance(node, nodes.CreateAs) and needs_recomputation(str(error)):
+                return self._recompute(statement, node, reason=str(error).partition(": write RECOMPUTE")[0])
+            raise
+        self._catalog.apply(change)
+        if change.query is None or old is None:
+            return Outcome(way="replace")
+        return Outcome(way="replace", warnings=tuple(replacement_warnings(node.name, old.plan, change.query.plan)))
+
+    def _recompute(self, statement: Statement, node: nodes.CreateAs, reason: str) -> Outcome:
+        catalog = self._catalog
+        recompute = nodes.Recompute(kind=node.kind, name=node.name, replacement=node)
+        parsed = nodes.Parsed(recompute, statement.with_verb("RECOMPUTE"))
+        request = Request(parsed, self._properties(statement), existing_topics=self._topics)
+        change = resolve_recompute(request, catalog, next(self._numbers))
+        assert change.recomputation is not None
+        old_topics = tuple(catalog.find(name).topic for name in change.recomputation.names)
+        catalog.apply(change)
+        switch = switch_to(change.recomputation.id, catalog)
+        assert switch is not None
+        catalog.apply(switch)
+        return Outcome(way="recompute", reason=reason, old_topics=old_topics)
+
+    def _unchecked(self, statement: Statement) -> Outcome:
+        """Forget what a statement defines, so that those which read it are not checked either."""
+        if not isinstance(statement.node, nodes.InsertSelect):
+            self.remove(statement)
+        return Outcome(way="unchecked")
+
+    def _resolve(self, statement: Statement, node: nodes.Statement) -> Change:
+        request = Request(nodes.Parsed(node, statement.text), self._properties(statement))
+        return resolve(request, self._catalog, next(self._numbers))
+
+    def _properties(self, statement: Statement) -> dict[str, str]:
+        return {**self._server.defaults, **statement.properties}

@@ -1,0 +1,88 @@
+"""The rules of a plan that a cluster's answers do not decide."""
+
+from hypothesis import given
+from hypothesis import strategies as st
+
+from ottla.cli.manifest import difference
+from ottla.cli.manifest.access import acl_changes
+from ottla.cli.manifest.changes import Findings, Phase, Plan
+from ottla.cli.manifest.model import Manifest, Topic
+from ottla.operations.acls import ClusterAcls
+from ottla.security.acls.authorizer import Authorizer
+from ottla.security.acls.model import CLUSTER, AclBinding, Operation, Permission
+
+ME = "User:me"
+ACLS = st.lists(
+    st.builds(
+        AclBinding,
+        st.just(CLUSTER.type),
+        st.just(CLUSTER.name),
+        st.sampled_from([ME, "User:*", "User:other"]),
+        st.sampled_from([Operation.ALTER, Operation.ALL, Operation.CREATE]),
+        st.sampled_from([Permission.ALLOW, Permission.ALLOW, Permission.DENY]),
+        st.just("*"),
+        st.just(AclBinding._field_defaults["pattern_type"]),
+    ),
+    max_size=3,
+    unique=True,
+)
+
+
+@given(before=ACLS, after=ACLS, is_open=st.booleans())
+def test_the_applying_user_may_change_acls_after_each_request(
+    before: list[AclBinding], after: list[AclBinding], is_open: bool
+) -> None:
+    def may_alter(acls: set[AclBinding]) -> bool:
+        return Authorizer(acls, allow_if_no_acl=is_open).authorize(ME, "", Operation.ALTER, CLUSTER).allowed
+
+    current, findings = set(before), Findings()
+    if not may_alter(current):
+        return
+    live = ClusterAcls(acls=before, super_users=(), allow_if_no_acl=is_open)
+    plan = Plan.of(list(acl_changes(Manifest(acls=tuple(after), owns={"acls": ("*",)}), live, ME, findings)), findings)
+    assert bool(plan.problems) == (not may_alter(set(after)))
+    for phase in () if plan.problems else Phase:
+        current ^= {change.request for change in plan.changes if change.phase is phase}
+        assert may_alter(current)
+    assert plan.problems or current == set(after)
+
+
+def test_a_removed_acl_that_stays_gets_a_warning() -> None:
+    kept, removed = (AclBinding(*CLUSTER, ME, operation) for operation in (Operation.ALTER, Operation.CREATE))
+    live, findings = ClusterAcls(acls=[kept, removed], super_users=(), allow_if_no_acl=False), Findings()
+    assert list(acl_changes(Manifest(acls=(kept,)), live, ME, findings)) == []
+    assert 'add "me" to owns.acls' in findings.warnings[0]
+
+
+def test_settings_of_running_programs_are_not_reset() -> None:
+    declared, findings = Manifest(topics={"t": Topic()}, groups={"g": {}}), Findings()
+    topic = Topic(partitions=1, replicas=1, config={"leader.replication.throttled.replicas": "0:1"})
+    assert list(difference.topic_changes(declared, {"t": topic}, {}, findings)) == []
+    group = {"share.auto.offset.reset": "earliest", "share.session.timeout.ms": "50000"}
+    [change] = difference.group_changes(declared, {"g": group}, {}, findings)
+    assert change.request == {"share.session.timeout.ms": None}
+    assert "keeps share.auto.offset.reset=earliest" in findings.warnings[0]
+
+
+def test_other_replicas_are_a_problem() -> None:
+    findings, live = Findings(), {"t": Topic(partitions=1, replicas=2)}
+    assert list(difference.topic_changes(Manifest(topics={"t": Topic(replicas=3)}), live, {}, findings)) == []
+    assert "ottla partition move --topic t --replicas 3" in findings.problems[0]
+
+
+def test_internal_topics_are_never_owned() -> None:
+    internal = ["_schemas", "connect-offsets", "app-counts-changelog", "wallets-ottla-snapshots", "_ottla_losses"]
+    everything = Manifest(owns={"topics": ("*",)})
+    assert difference.unwanted_topics(everything, [*internal, "used", "old"], in_use=["used"]) == ["old"]
+
+
+def test_a_worker_that_returns_secrets_shows_a_change_but_not_the_secret() -> None:
+    live = {"connector.class": "X", "pin": "1234", "url": "db://u:old@host/", "token": "${env:A}"}
+    config = live | {"pin": "5678", "url": "db://u:new@host/", "token": "${env:B}"}
+    change = difference.connector_change("c", config, live, echo={"pin": "[hidden]"}, passwords=["pin"])
+    assert change is not None
+    assert change.details == (
+        "pin: [hidden] -> [hidden]",
+        "url: db://u:[hidden]@host/ -> db://u:[hidden]@host/",
+        "token: ${env:A} -> ${env:B}",
+    )
