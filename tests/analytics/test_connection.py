@@ -17,6 +17,7 @@ from ottla.analytics import AnalyticsError, connect
 from ottla.analytics.database import RELEASE
 from ottla.analytics.engines import uses_private_interfaces
 from ottla.client.sync import Producer
+from ottla.model.resources import Resources
 
 RECORDS = 60_000
 
@@ -337,3 +338,13 @@ def test_a_missing_extra_is_named():
     program = "import sys; sys.modules['duckdb'] = None; import ottla.analytics"
     process = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, check=False)
     assert "pip install 'ottla[analytics]'" in process.stderr
+
+
+def test_the_defaults_fit_the_limits_of_a_container(ottla_bootstrap, monkeypatch):
+    monkeypatch.setattr(
+        "ottla.analytics.connection.available_resources", lambda: Resources(cores=1, memory_bytes=256 << 20)
+    )
+    settings = "SELECT current_setting('threads'), current_setting('memory_limit')"
+    with connect(ottla_bootstrap) as fitted, connect(ottla_bootstrap, threads=3, memory_limit="1GiB") as chosen:
+        assert fitted.sql(settings).fetchall() == [(1, "128.0 MiB")]
+        assert chosen.sql(settings).fetchall() == [(3, "1.0 GiB")]
