@@ -46,6 +46,10 @@ authentication:
 settings: {}
 # Names of Secrets that settings can refer to, as ${dir:/etc/ottla/secrets/NAME:KEY}.
 secrets: []
+# The manifest that each node applies when it starts, as with `ottla start --apply`. It is one of `files`.
+apply: ""
+# The text of each file by its path: the manifest, and the schemas and SQL scripts that it refers to.
+files: {}
 # Further variables, in the form of a container's env.
 env: []
 

@@ -60,6 +60,8 @@ def test_the_chart_passes_helms_linter() -> None:
         (TLS | {"settings": {"super.users": "User:ann"}}, "needs authentication.secretName"),
         ({"nodes": 1, "settings": {"min.insync.replicas": 2}}, "min.insync.replicas is 2, but nodes is 1"),
         ({"settings": {"ksql.service.id": "a"}}, "no effect unless services includes sql"),
+        ({"apply": "shop.toml"}, "shop.toml, which is not in files"),
+        ({"files": {"shop.toml": ""}}, "files have no effect"),
         ({"env": [{"name": "KAFKA_LOG_DIRS", "value": "/data"}]}, "KAFKA_LOG_DIRS cannot be set"),
     ],
     ids=lambda parameter: parameter if isinstance(parameter, str) else "",
@@ -90,7 +92,10 @@ def test_one_secured_node_gets_its_settings_and_fails_its_probe_if_it_hangs(host
         "broker.rack": "$(POD_NAME) $$",
         "num.partitions": "${dir:/etc/ottla/secrets/sizes:partitions}",
     }
-    objects = render(TLS | AUTHENTICATION | {"nodes": 1, "metrics": True, "settings": settings, "secrets": ["sizes"]})
+    manifest = {"apply": "shop/topics.toml", "files": {"shop/topics.toml": "[topics.orders]\n"}}
+    objects = render(
+        TLS | AUTHENTICATION | manifest | {"nodes": 1, "metrics": True, "settings": settings, "secrets": ["sizes"]}
+    )
     assert ("PodDisruptionBudget", RELEASE) not in objects
     store, certificate = (Path(authority.file(name)).read_text() for name in ("broker.store.pem", "ca.pem"))
     objects["Secret", "tls"] = secret({"tls-combined.pem": store, "ca.crt": certificate})
@@ -99,7 +104,6 @@ def test_one_secured_node_gets_its_settings_and_fails_its_probe_if_it_hangs(host
     pod = host.start(pod_of(objects, 0), objects)
     wait_for("readiness", pod)
 
-    pod.run("ottla", "topic", "create", "orders", *ADMIN)
     assert len(json.loads(pod.run("ottla", "partition", "list", "--topic", "orders", "-o", "json", *ADMIN))) == 5
     assert pod.run("ottla", "config", "get", "broker", "0", "log.segment.bytes", *ADMIN) == "536870912\n"
     assert pod.run("ottla", "config", "get", "broker", "0", "broker.rack", *ADMIN) == "$(POD_NAME) $$\n"

@@ -48,7 +48,7 @@ class Release:
                 (directory / block.title).write_text(block.content)
             elif block.language == "bash":
                 self.shell(block.content)
-        self.values = pytest.importorskip("yaml").safe_load((directory / "values.yaml").read_text())
+        self.values = self.read_values("values.yaml")
         self.values["minReadySeconds"] = 0
         self.tls = ssl.create_default_context(cafile=self.authority.file("ca.pem"))
         self.password = self.shell(
@@ -58,6 +58,9 @@ class Release:
     @property
     def login(self) -> dict[str, Any]:
         return {"tls": self.tls, "sasl": Plain("admin", self.password)}
+
+    def read_values(self, name: str) -> dict[str, Any]:
+        return pytest.importorskip("yaml").safe_load((self._directory / name).read_text())
 
     def issue_certificate(self) -> None:
         store = self.authority.issue("node", names=",".join(f"IP:{address}" for address in ADDRESSES))
@@ -145,7 +148,8 @@ def test_a_rolling_upgrade_waits_for_each_node_and_loses_no_record(release: Rele
     kubelet.stopped.clear()
 
     with producing(release, acknowledged):
-        release.upgrade(image="registry.example.org/ottla:next")
+        release.values |= release.read_values("manifest-values.yaml") | {"image": "registry.example.org/ottla:next"}
+        release.upgrade()
         kubelet.run_until(lambda: bool(kubelet.stopped), "the first pod stops")
         with Producer(release.host.bootstrap(2), **release.login) as producer:
             producer.send_many("backlog", BACKLOG)
@@ -158,6 +162,8 @@ def test_a_rolling_upgrade_waits_for_each_node_and_loses_no_record(release: Rele
         release.settle()
 
     assert kubelet.stopped == [("ottla-2", 0), ("ottla-1", 0), ("ottla-0", 0)]
+    assert "invoices" in kubelet.pods["ottla-0"].run("ottla", "topic", "list", *ADMIN)
+    assert not any("was not applied" in pod.container.log for pod in kubelet.pods.values())
     assert 0 < before < len(acknowledged)
     with Consumer(
         release.host.bootstrap(3), topics=["payments"], auto_offset_reset="earliest", **release.login

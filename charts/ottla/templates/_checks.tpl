@@ -6,6 +6,12 @@
 {{- if and .Values.authentication.secretName (not .Values.tls.secretName) }}
 {{- fail "authentication.secretName needs tls.secretName: without TLS, passwords would cross the network in plain text" }}
 {{- end }}
+{{- if and .Values.apply (not (hasKey .Values.files .Values.apply)) }}
+{{- fail (printf "apply names %s, which is not in files" .Values.apply) }}
+{{- end }}
+{{- if and .Values.files (not .Values.apply) }}
+{{- fail "files have no effect unless apply names the manifest among them" }}
+{{- end }}
 {{- $derived := list "broker.id" "log.dir" "metadata.log.dir" "controller.quorum.bootstrap.servers" "ottla.metrics.listener" "ottla.services.host" }}
 {{- range include "ottla.ownSettings" . | splitList "\n" }}
 {{- $derived = append $derived (splitList "=" . | first) }}

@@ -23,9 +23,15 @@ spec:
       labels:
         {{- include "ottla.selector" . | nindent 8 }}
         {{- include "ottla.quorum" . | nindent 8 }}
-      {{- with .Values.podAnnotations }}
+      {{- if or .Values.podAnnotations .Values.files }}
       annotations:
+        {{- with .Values.podAnnotations }}
         {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- /* As a part of the pod, like its settings, a changed file causes an update and never reaches an old pod. */}}
+        {{- range $index, $path := keys .Values.files | sortAlpha }}
+        ottla/file-{{ $index }}: {{ get $.Values.files $path | toJson }}
+        {{- end }}
       {{- end }}
     spec:
       # A node hands over its partitions and flushes its logs before it exits.
@@ -76,6 +82,9 @@ spec:
           args:
             - start
             - --services={{ join "," .Values.services | default "none" }}
+            {{- with .Values.apply }}
+            - --apply=/etc/ottla/files/{{ . }}
+            {{- end }}
             {{- range include "ottla.ownSettings" . | splitList "\n" }}
             - -c
             - {{ toJson . }}
@@ -133,6 +142,9 @@ spec:
             - {name: data, mountPath: /var/lib/ottla}
             - {name: tmp, mountPath: /tmp}
             - {name: config, mountPath: /etc/ottla/config, readOnly: true}
+            {{- if .Values.files }}
+            - {name: files, mountPath: /etc/ottla/files, readOnly: true}
+            {{- end }}
             {{- if .Values.tls.secretName }}
             - {name: tls, mountPath: /etc/ottla/tls, readOnly: true}
             {{- end }}
@@ -148,6 +160,16 @@ spec:
         - name: config
           configMap:
             name: {{ .Release.Name }}
+        {{- with .Values.files }}
+        - name: files
+          downwardAPI:
+            items:
+              {{- range $index, $path := keys . | sortAlpha }}
+              - path: {{ quote $path }}
+                fieldRef:
+                  fieldPath: metadata.annotations['ottla/file-{{ $index }}']
+              {{- end }}
+        {{- end }}
         {{- with .Values.tls.secretName }}
         - name: tls
           secret:

@@ -55,4 +55,4 @@ def pod_of(objects: Objects, index: int) -> Manifest:
     name = f"{RELEASE}-{index}"
     labels = workload["template"]["metadata"]["labels"] | {"apps.kubernetes.io/pod-index": str(index)}
     specification = workload["template"]["spec"] | {"subdomain": workload["serviceName"]}
-    return {"metadata": {"name": name, "labels": labels}, "spec": specification}
+    return {"metadata": workload["template"]["metadata"] | {"name": name, "labels": labels}, "spec": specification}

@@ -19,6 +19,7 @@ from harness.processes import end, free_port
 
 ADMIN = ("--command-config", "/etc/ottla/config/admin.properties")
 ADDRESSES = ("127.0.0.1", "127.0.0.2", "127.0.0.3")
+BACKLOG = [bytes(500_000)] * 60
 
 
 class Host:
@@ -88,6 +89,8 @@ class Pod:
         if "configMap" in volume:
             texts = objects["ConfigMap", volume["configMap"]["name"]]["data"]
             return {name: self._localize(text) for name, text in texts.items()}
+        if "downwardAPI" in volume:
+            return {item["path"]: self._field(item) for item in volume["downwardAPI"]["items"]}
         if "secret" not in volume:
             return {}
         encoded = objects["Secret", volume["secret"]["secretName"]]["data"]
@@ -95,11 +98,14 @@ class Pod:
         return {item["path"]: base64.b64decode(encoded[item["key"]]).decode() for item in items}
 
     def _value(self, variable: Manifest) -> str:
-        if "value" in variable:
-            return str(variable["value"])
-        metadata = self.manifest["metadata"]
-        fields = {f"metadata.labels['{name}']": value for name, value in metadata["labels"].items()}
-        return str((fields | {"metadata.name": metadata["name"]})[variable["valueFrom"]["fieldRef"]["fieldPath"]])
+        return variable["value"] if "value" in variable else self._field(variable["valueFrom"])
+
+    def _field(self, source: Manifest) -> str:
+        """Return what the downward API gives for a path such as `metadata.labels['NAME']`."""
+        found = self.manifest["metadata"]
+        for key in filter(None, re.split(r"\['|'\]", source["fieldRef"]["fieldPath"].removeprefix("metadata."))):
+            found = found[key]
+        return found
 
     def _localize(self, text: str) -> str:
         ports, home = self._host.ports, self.container.home
@@ -136,6 +142,3 @@ def throttle_backlog(pod: Pod) -> None:
 
 def lift_throttle(pod: Pod) -> None:
     pod.run("ottla", "topic", "alter", "backlog", "-d", "leader.replication.throttled.replicas", *ADMIN)
-
-
-BACKLOG = [bytes(500_000)] * 60
