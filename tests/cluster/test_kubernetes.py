@@ -13,6 +13,7 @@ from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from threading import Event
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 import pytest
@@ -177,6 +178,31 @@ def test_each_node_serves_the_schemas_that_any_node_has_registered(release: Rele
     for pod, kind in zip(pods, ("int", "long", "string"), strict=True):
         release.ask(pod, "registry", f"/subjects/{kind}-value/versions", {"schema": f'"{kind}"'})
     assert release.ask(pods[0], "registry", "/schemas/ids/3")["schema"] == '"string"'
+
+
+def test_each_node_answers_a_pull_query_with_the_rows_of_all(release: Release) -> None:
+    pods, items = list(release.kubelet.pods.values()), ["cocoa", "coffee", "juice", "milk", "tea", "water"]
+    script = (
+        "CREATE STREAM sales (item STRING KEY, n INT) WITH (KAFKA_TOPIC='sales', PARTITIONS=6, VALUE_FORMAT='JSON');"
+        "CREATE TABLE totals AS SELECT item, SUM(n) AS n FROM sales GROUP BY item;"
+    )
+    release.ask(
+        pods[0],
+        "sql",
+        "/ksql",
+        {"ksql": script + "".join(f"INSERT INTO sales VALUES ('{item}', 1);" for item in items)},
+    )
+
+    def has_all_rows(pod: Pod) -> bool:
+        try:
+            answer = release.ask(pod, "sql", "/query", {"ksql": "SELECT item FROM totals;"})
+        except HTTPError as error:
+            with error:
+                assert error.code == 503, error.read()
+            return False
+        return sorted(entry["row"]["columns"][0] for entry in answer if "row" in entry) == items
+
+    release.kubelet.run_until(lambda: all(map(has_all_rows, pods)), "all nodes answer")
 
 
 def test_a_renewed_certificate_needs_no_restart(release: Release) -> None:
