@@ -5,7 +5,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.runtime.host.cgroups import available_resources
 from ottla.settings.definition import Definition
 from ottla.settings.setting import Setting, Type
 
@@ -34,6 +33,8 @@ class PoolSettings(Struct, frozen=True, kw_only=True):
     def processes_max(self) -> int:
         if self.processes:
             return self.processes
+        from ottla.runtime.host.cgroups import available_resources  # noqa: PLC0415 - `ottla start` imports this module
+
         resources = available_resources()
         return resources.fit_count(resources.cores, bytes_each=WORKER_BYTES)
 

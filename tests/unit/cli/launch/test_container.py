@@ -148,7 +148,7 @@ def test_the_services_fit_their_defaults_to_the_limits_and_obey_settings(
     statement_mib: int,
 ) -> None:
     resources = Resources(cores=cores, memory_bytes=memory_mib and memory_mib * MIB)
-    for module in ("services.pool.settings", "console.settings"):
+    for module in ("runtime.host.cgroups", "console.settings"):
         monkeypatch.setattr(f"ottla.{module}.available_resources", lambda: resources)
     limits = console_settings({}).query_limits
     assert PoolSettings().processes_max == workers
