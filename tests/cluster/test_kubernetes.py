@@ -197,8 +197,9 @@ def test_each_node_answers_a_pull_query_with_the_rows_of_all(release: Release) -
         try:
             answer = release.ask(pod, "sql", "/query", {"ksql": "SELECT item FROM totals;"})
         except HTTPError as error:
-            with error:
-                assert error.code == 503, error.read()
+            error.close()
+            if error.code != 503:
+                raise
             return False
         return sorted(entry["row"]["columns"][0] for entry in answer if "row" in entry) == items
 
