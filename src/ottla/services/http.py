@@ -8,7 +8,7 @@ slashes are ignored, as in the Java services.
 
 import re
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 from urllib.parse import unquote
 
 import msgspec
@@ -24,10 +24,15 @@ from ottla.runtime.logging import get_logger
 from ottla.services.http_errors import HttpError as HttpError  # noqa: PLC0414 - handlers import it from here
 from ottla.services.metrics import ServiceMetrics
 from ottla.services.quotas.fairness import RequestShares
-from ottla.services.security.routes import AUTHENTICATOR, SHARES, HttpRoute, monitor, public, require_rules
-
-if TYPE_CHECKING:
-    from ottla.services.security.authenticator import Authenticator
+from ottla.services.security.routes import (
+    AUTHENTICATOR,
+    SHARES,
+    Authentication,
+    HttpRoute,
+    monitor,
+    public,
+    require_rules,
+)
 
 log = get_logger(__name__)
 
@@ -55,7 +60,7 @@ def application(
     not_ready: Callable[[], str | None] = lambda: None,
     streaming_paths: re.Pattern[str] | None = None,
     metrics: ServiceMetrics | None = None,
-    authenticator: "Authenticator | None" = None,
+    authenticator: Authentication | None = None,
 ) -> ASGIApp:
     """Make the application of a service. ``not_ready`` returns the reason why the service cannot serve yet, or None.
 
@@ -65,11 +70,12 @@ def application(
     if authenticator is not None:
         require_rules(routes)
 
-    async def refused(_: Request, error: Exception) -> Response:
+    async def refused(request: Request, error: Exception) -> Response:
         assert isinstance(error, HttpError)
         answer = write_error(error.status, error.code, error.message)
-        if error.status == 401 and authenticator is not None and authenticator.challenge:
-            answer.headers["WWW-Authenticate"] = authenticator.challenge
+        if error.status == 401 and authenticator is not None and (challenge := authenticator.challenge(request)):
+            answer.headers["WWW-Authenticate"] = challenge
+        answer.headers.update(error.headers)
         return answer
 
     async def unrouted(request: Request, error: Exception) -> Response:
@@ -153,7 +159,7 @@ class _Front:
         write_error: WriteError,
         limits: HttpLimits,
         streaming_paths: re.Pattern[str] | None,
-        authenticator: "Authenticator | None",
+        authenticator: Authentication | None,
     ) -> None:
         self._authenticator = authenticator
         self._own_shares = RequestShares()

@@ -21,6 +21,7 @@ from ottla.services.security.settings import (
     TLS_KEYS,
     TLS_PREFIX,
     TRUST_KEYS,
+    TRUSTED_PROXIES,
     NoServiceUser,
     split_security,
 )
@@ -53,6 +54,8 @@ def secured_settings(config: "BrokerConfig") -> dict[str, str]:
         AUTHENTICATION: given.get(AUTHENTICATION) or ",".join(name for name, is_on in methods.items() if is_on),
         MECHANISMS: given.get(MECHANISMS) or ",".join(passwords),
     }
+    if TRUSTED_PROXIES in given:
+        settings[TRUSTED_PROXIES] = given[TRUSTED_PROXIES]
     if "OAUTHBEARER" in enabled:
         tokens = ListenerSettings(given, first.name, "OAUTHBEARER")
         settings[SUBJECT_CLAIM] = tokens["sasl.oauthbearer.sub.claim.name"]

@@ -24,6 +24,21 @@ ottla.connect.allowed.directories | list | "" | high | read-only | any | active
 ottla.connection.frame.timeout.ms | int | 30000 | medium | read-only | 1.. | active
     A request that has begun to arrive must be complete within this time, or its connection is closed. TLS and
     SASL must be complete within this time too.
+ottla.console.oidc.client.id | string | "" | medium | read-only | any | active
+    The id under which the console is registered at the identity provider.
+ottla.console.oidc.client.secret | password | null | medium | read-only | any | active
+    The secret of that client. Without one, the console is a public client.
+ottla.console.oidc.issuer.url | string | "" | medium | read-only | any | active
+    The issuer of an OpenID Connect provider. It turns on single sign-on for the console, and with --secure also
+    OAUTHBEARER for the tokens of that provider.
+ottla.console.oidc.parameters | string | "" | low | read-only | any | active
+    Further parameters of the authorization request, as in a URL, such as audience=kafka or resource=urn:kafka.
+ottla.console.oidc.redirect.uri | string | "" | medium | read-only | any | active
+    The address at which users open the console, as it is registered at the provider. Empty: the one that the start prints.
+ottla.console.oidc.scope | string | "" | low | read-only | any | active
+    The scopes to request besides openid, separated by spaces. Empty: profile and email.
+ottla.console.oidc.session.max.ms | long | 43200000 | low | read-only | 1.. | active
+    The time after which a session of single sign-on ends, even if its token can still be refreshed.
 ottla.console.read.only | boolean | false | medium | read-only | any | active
     Whether the console rejects every request that would change the cluster or a service.
 ottla.disk.reserve.bytes | long | -1 | medium | cluster-wide | -1.. | active
@@ -64,6 +79,8 @@ ottla.min.insync.replicas.auto | boolean | true | medium | cluster-wide | any | 
 ottla.sasl.oauthbearer.allow.unsecured.tokens | boolean | false | low | read-only | any | active
     Whether OAUTHBEARER without sasl.oauthbearer.jwks.endpoint.url accepts unsigned tokens, with which any client can
     act as any user. For development only.
+ottla.sasl.oauthbearer.reserved.users | list | "" | low | read-only | any | active
+    User names that no token may have, because they belong to other logins, such as those of super users.
 ottla.schema.registry.max.wait.ms | int | 500 | low | read-only | 0.. | active
     How long a batch waits for the lookup of an unknown schema id before it gets a retriable error. After a slower
     lookup, no batch waits until the registry is fast again.
@@ -101,6 +118,9 @@ ottla.services.sasl.mechanisms | list | "" | low | read-only | any | active
 ottla.services.tls.enable | boolean | true | medium | read-only | any | active
     Whether the HTTP services use HTTPS if the broker's first listener has TLS. They have its stores, unless ssl.*
     settings are given with the prefix ottla.services.
+ottla.services.trusted.proxies | list | "" | medium | read-only | any | active
+    The IP addresses or networks of reverse proxies in front of the HTTP services. Their X-Forwarded-For header names
+    the client whose failed logins are counted. Empty: all clients of a proxy share one limit.
 ottla.services.worker.processes | int | 0 | medium | read-only | 0.. | active
     Maximum number of worker processes for SQL queries and connector tasks; 0 for one per core, within the limits of a container.
     They start on demand.

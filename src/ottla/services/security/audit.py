@@ -56,6 +56,12 @@ class AuditTrail:
         if self._keys:
             log.warning("authentication failed", **self._event(reason=reason))
 
+    def logged_in(self) -> None:
+        log.info("session started", **self._event())
+
+    def logged_out(self) -> None:
+        log.info("session ended", **self._event())
+
     @contextmanager
     def change(self) -> Iterator[Change]:
         """Log the outcome of the block, unless it is refused. A change that has failed may have been made in part."""

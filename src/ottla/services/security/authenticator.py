@@ -4,11 +4,15 @@ A header always decides, so a service that calls another one for a user never le
 """
 
 import hmac
+import math
 import os
 import re
 from base64 import b64decode, urlsafe_b64decode
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, nullcontext
+from time import monotonic
 from typing import Any, Final
+from weakref import WeakValueDictionary
 
 import msgspec
 from starlette.requests import HTTPConnection
@@ -24,7 +28,9 @@ from ottla.services.http_errors import HttpError
 from ottla.services.security.audit import AuditTrail
 from ottla.services.security.callers import Caller
 from ottla.services.security.certificates import AclCopy, CertificatePermissions
+from ottla.services.security.failed_logins import Attempt, FailedLogins, client_address
 from ottla.services.security.logins import LoginPermissions, Logins
+from ottla.services.security.peers import SESSION_HEADER
 from ottla.services.security.settings import BASIC, BEARER, CERTIFICATE, SecuritySettings
 from ottla.services.security.tls import CLIENT_CERTIFICATE
 
@@ -38,7 +44,7 @@ _WITH_PASSWORD: Final[Mapping[str, type[Plain | ScramSha256 | ScramSha512]]] = {
 
 
 class Authenticator:
-    """The users of one service. ``clients`` has the settings of the service's own Kafka clients."""
+    """Implements ``Authentication`` for one service. ``clients`` has the settings of the service's own Kafka clients."""
 
     def __init__(self, settings: SecuritySettings, clients: Mapping[str, Any], service: str = "") -> None:
         """``service`` is its name in the audit log. Raises ``SettingError``."""
@@ -51,17 +57,20 @@ class Authenticator:
         self._mapping = PrincipalMapping("DEFAULT" if settings.tls is None else settings.tls.mapping_rules)
         self._logins, self._acls = Logins(clients), AclCopy(clients)
         self._digest_key = os.urandom(32)
+        self._failures = FailedLogins()
+        self._trusted_proxies = settings.trusted_proxies
+        self._sessions: WeakValueDictionary[tuple[str, str], LoginPermissions] = WeakValueDictionary()
+        """Those of the requests in progress, by their principal and their ``SESSION_HEADER``."""
 
-    @property
-    def challenge(self) -> str:
-        """The value of ``WWW-Authenticate``. Some clients read only one challenge, so there is at most one."""
+    def challenge(self, _: HTTPConnection) -> str:
+        """Some clients read only one challenge, so there is at most one."""
         return next((text for method, text in CHALLENGES.items() if method in self._methods), "")
 
     async def authenticate(self, request: HTTPConnection) -> Caller:
-        """Return the user of a request. Raises ``HttpError`` 401 and 503."""
+        """Return the user of a request. Raises ``HttpError`` 401, 429 and 503."""
         header = request.headers.get("authorization")
         if header is not None:
-            return await self._by_header(request, header)
+            return await self.by_header(request, header)
         certificate = request.scope.get("state", {}).get(CLIENT_CERTIFICATE)
         if certificate is None or CERTIFICATE not in self._methods:
             # This is not audited: browsers and many clients send credentials only after the challenge.
@@ -69,8 +78,8 @@ class Authenticator:
         return self._by_certificate(request, certificate)
 
     async def client_settings(self, header: str) -> dict[str, str]:
-        """Return the ``sasl.*`` settings with which Kafka clients act as the user of a header. Raises ``HttpError``."""
-        sasl = await self._login(header)[1].verify()
+        """Return the ``sasl.*`` settings for the header of an authenticated request. Raises ``HttpError``."""
+        sasl = await LoginPermissions(self._logins, self._digest(header), self._candidates(header)).verify()
         if isinstance(sasl, OAuthBearer):
             return {"sasl.mechanism": sasl.mechanism, "sasl.oauthbearer.token": str(sasl.token())}
         return {"sasl.mechanism": sasl.mechanism, "sasl.username": sasl.username, "sasl.password": sasl.password}
@@ -78,30 +87,62 @@ class Authenticator:
     def close(self) -> None:
         self._logins.close()
 
-    async def _by_header(self, request: HTTPConnection, header: str) -> Caller:
-        name = ""
+    async def by_header(self, request: HTTPConnection, header: str) -> Caller:
+        """Return the user of a request that has this ``Authorization`` header. Raises as ``authenticate``."""
+        name, key = "", self._digest(header)
         try:
-            name, permissions = self._login(header)
-            sasl = await permissions.verify()
+            candidates = self._candidates(header)
+            sasl = candidates[0]
+            name = "the user of this token" if isinstance(sasl, OAuthBearer) else user_principal(sasl.username)
+            permissions = LoginPermissions(self._logins, key, candidates)
+            with nullcontext() if isinstance(sasl, OAuthBearer) else self._limited(request, name, sasl.password):
+                await permissions.verify()
         except HttpError as error:
-            if error.status == 401:
-                self._trail(request, name).not_authenticated(error.message)
+            if error.status != 503:
+                self.trail(request, name).not_authenticated(error.message)
             raise
         principal = _principal_of(str(sasl.token()), self._subject_claim) if isinstance(sasl, OAuthBearer) else name
-        trail = self._trail(request, principal or name)
-        return Caller(name, self._digest(header), permissions, header, principal=principal, audit=trail)
+        if principal is not None and (session := request.headers.get(SESSION_HEADER)):
+            running = self._sessions.setdefault((principal, session), permissions)
+            running.continue_with(permissions)
+            permissions = running
+        trail = self.trail(request, principal or name)
+        return Caller(name, key, permissions, header, principal=principal, audit=trail)
+
+    @contextmanager
+    def _limited(self, request: HTTPConnection, user: str, password: str) -> Iterator[None]:
+        """Count the block, which verifies a password, as an attempt. Raises ``HttpError`` 429 beyond the limit."""
+        forwarded_for = request.headers.getlist("x-forwarded-for")
+        attempt = Attempt(
+            address=client_address(_host_of(request), forwarded_for, self._trusted_proxies),
+            connection=request.client,
+            user=self._short_digest(user),
+            password=self._short_digest(f"{user}:{password}"),
+        )
+        if seconds := math.ceil(self._failures.admit(attempt, monotonic())):
+            reason = f"too many failed logins from {attempt.address}: try again in {seconds} s"
+            raise HttpError(429, reason, headers={"Retry-After": str(seconds)})
+        try:
+            yield
+        except HttpError as error:
+            if error.status == 401:
+                self._failures.record_rejected(attempt)
+            else:
+                self._failures.record_undecided(attempt)
+            raise
+        self._failures.record_accepted(attempt)
 
     def _by_certificate(self, request: HTTPConnection, certificate: bytes) -> Caller:
         try:
             principal = self._mapping.principal_of(subject_of(certificate))
         except (AuthenticationFailed, ValueError) as error:
             reason = f"authentication failed: {error}"
-            self._trail(request, "").not_authenticated(reason)
+            self.trail(request, "").not_authenticated(reason)
             raise HttpError(401, reason) from None
         permissions = CertificatePermissions(self._acls, principal, _host_of(request))
-        return Caller(principal, principal, permissions, principal=principal, audit=self._trail(request, principal))
+        return Caller(principal, principal, permissions, principal=principal, audit=self.trail(request, principal))
 
-    def _trail(self, request: HTTPConnection, principal: str) -> AuditTrail:
+    def trail(self, request: HTTPConnection, principal: str) -> AuditTrail:
         method = request.scope.get("method", "GET")  # A WebSocket's handshake has none in ASGI.
         target = request.scope["path"]
         # The parameters of a change say what it does, as in `?permanent=true`. Those of a read can hold a statement.
@@ -111,23 +152,24 @@ class Authenticator:
             principal=principal, host=_host_of(request), service=self._service, request=f"{method} {target}"
         )
 
-    def _login(self, header: str) -> tuple[str, LoginPermissions]:
+    def _candidates(self, header: str) -> Sequence[Sasl]:
+        """Return the credentials of a header, once for each mechanism that may accept them."""
         scheme, _, credentials = header.partition(" ")
         method, credentials = scheme.lower(), credentials.strip()
         if method not in self._methods or method == CERTIFICATE:
             raise self._unauthenticated()
         if len(credentials) > CREDENTIALS_LENGTH_MAX or not _TOKEN.fullmatch(credentials):
             raise HttpError(401, "authentication failed: the Authorization header is malformed")
-        candidates: Sequence[Sasl]
         if method == BEARER:
-            name, candidates = "the user of this token", [OAuthBearer(lambda: credentials)]
-        else:
-            user, password = _user_and_password(credentials)
-            name, candidates = user_principal(user), [_WITH_PASSWORD[kind](user, password) for kind in self._mechanisms]
-        return name, LoginPermissions(self._logins, self._digest(header), candidates)
+            return [OAuthBearer(lambda: credentials)]
+        user, password = _user_and_password(credentials)
+        return [_WITH_PASSWORD[kind](user, password) for kind in self._mechanisms]
 
     def _digest(self, header: str) -> str:
         return hmac.digest(self._digest_key, header.encode(), "sha256").hex()
+
+    def _short_digest(self, text: str) -> bytes:
+        return hmac.digest(self._digest_key, text.encode(), "sha256")[:16]
 
     def _unauthenticated(self) -> HttpError:
         return HttpError(401, f"authentication required: send {' or '.join(_NAMES[name] for name in self._methods)}")

@@ -1,6 +1,6 @@
 """The user of one request, and the permissions that the request has used."""
 
-from collections.abc import Collection, Iterable
+from collections.abc import Callable, Collection, Iterable
 from typing import Final, Protocol
 
 from ottla.security.acls.model import CLUSTER, Operation, Resource, ResourceType
@@ -24,7 +24,8 @@ class Caller:
 
     ``authorization`` is the header with which the user's own requests to other services are made; a user with a
     client certificate has none. ``principal`` is the user's name in ACLs. For a token it is taken from a claim, which
-    must be the one that the broker uses.
+    must be the one that the broker uses. A user of single sign-on has ``token``, which returns the current access
+    token; it may block, and raises ``AuthenticationError`` and ``ConnectionError``.
     """
 
     def __init__(
@@ -36,9 +37,11 @@ class Caller:
         *,
         principal: str | None = None,
         audit: AuditTrail = NO_AUDIT,
+        token: Callable[[], str] | None = None,
     ) -> None:
         self.name, self.key, self.authorization, self.principal = name, key, authorization, principal
         self.audit = audit
+        self.token = token
         self._permissions = permissions
         self._granted: dict[Operation, set[Resource]] = {}
 

@@ -10,7 +10,7 @@ from contextlib import asynccontextmanager
 from time import monotonic
 from typing import Any, Final
 
-from ottla.client import AuthenticationError, KafkaError
+from ottla.client import AuthenticationError, ErrorCode, KafkaError
 from ottla.client._internal import Cluster, Sasl, admin_options, applicable, group_operations
 from ottla.runtime.logging import get_logger
 from ottla.security.acls.model import CLUSTER, Operation, Resource, ResourceType
@@ -72,8 +72,10 @@ class Logins:
                 assert login.cluster is not None
                 assert login.sasl is not None
                 yield login.cluster, login.sasl
-        except AuthenticationError:
+        except AuthenticationError as error:
             login.expires_at = 0.0
+            if error.code is ErrorCode.UNSUPPORTED_SASL_MECHANISM and len(candidates) == 1:
+                raise HttpError(401, f"authentication failed: {error.message}") from None
             raise HttpError(401, "authentication failed: Kafka does not accept these credentials") from None
         except (KafkaError, OSError) as error:
             log.warning("a user could not be checked", reason=repr(error))
@@ -107,6 +109,10 @@ class LoginPermissions:
 
     def __init__(self, logins: Logins, key: str, candidates: Sequence[Sasl]) -> None:
         self._logins, self._key, self._candidates = logins, key, candidates
+
+    def continue_with(self, newer: "LoginPermissions") -> None:
+        """Use the credentials of a later request of the same user from now on."""
+        self._key, self._candidates = newer._key, newer._candidates
 
     async def verify(self) -> Sasl:
         """Return the mechanism with which Kafka accepts the user. Raises ``HttpError``."""

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
 
 TEAMS_HEADER: Final = "Ottla-Teams"
 """With it, Connect tells a SQL server that it has teams, and checks the ACLs of each user."""
+SESSION_HEADER: Final = "Ottla-Session"
+"""A secret with which a client links its requests: those that are still running continue with its latest token."""
 
 
 class Peers:

@@ -8,7 +8,7 @@ Refusals and changes are written to the audit log here, so that no handler can f
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import Any, Final, Protocol, TypeVar
 
 from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
@@ -21,9 +21,6 @@ from ottla.runtime.supervisor import Supervisor
 from ottla.security.acls.model import CLUSTER, Operation
 from ottla.services.http_errors import HttpError
 from ottla.services.security.callers import UNRESTRICTED, Caller
-
-if TYPE_CHECKING:
-    from ottla.services.security.authenticator import Authenticator
 
 log = get_logger(__name__)
 
@@ -39,6 +36,18 @@ SHARES: Final = "ottla.shares"
 _CALLER: Final = "ottla.caller"
 _UNTIL_RESPONDED: Final = "ottla.until_responded"
 CONFIRM_SECONDS: Final = 15.0
+
+
+class Authentication(Protocol):
+    """How a service finds the users of its requests."""
+
+    async def authenticate(self, request: HTTPConnection) -> Caller:
+        """Return the user of a request. Raises ``HttpError`` 401, 429 and 503."""
+        ...
+
+    def challenge(self, request: HTTPConnection) -> str:
+        """Return the ``WWW-Authenticate`` for a request that gets status 401; it may be empty."""
+        ...
 
 
 async def public(_: Caller, __: HTTPConnection) -> None:
@@ -110,7 +119,7 @@ def _checked(
     rule: Rule, handler: Callable[[ConnectionT], Awaitable[ResultT]]
 ) -> Callable[[ConnectionT], Awaitable[ResultT]]:
     async def handle(request: ConnectionT) -> ResultT:
-        authenticator: Authenticator | None = request.scope[AUTHENTICATOR]
+        authenticator: Authentication | None = request.scope[AUTHENTICATOR]
         if authenticator is None:
             request.scope[_CALLER] = UNRESTRICTED
         if authenticator is None or rule is public:

@@ -1,6 +1,7 @@
 """The security settings of all services. `ottla start` validates them, so this module imports no HTTP library."""
 
 from collections.abc import Mapping
+from ipaddress import ip_network
 from typing import Any, Final
 
 from msgspec import Struct
@@ -11,6 +12,7 @@ from ottla.settings.errors import SettingError
 AUTHENTICATION: Final = "ottla.services.authentication"
 MECHANISMS: Final = "ottla.services.sasl.mechanisms"
 SUBJECT_CLAIM: Final = "ottla.services.sasl.oauthbearer.sub.claim.name"
+TRUSTED_PROXIES: Final = "ottla.services.trusted.proxies"
 NAMESPACE: Final = "ottla.services."
 TLS_PREFIX: Final = f"{NAMESPACE}ssl."
 
@@ -49,6 +51,8 @@ class SecuritySettings(Struct, frozen=True, kw_only=True):
     """The SASL mechanisms with which a password is verified, in the order in which they are tried."""
     subject_claim: str = "sub"
     """The claim of a token from which the brokers take the user's name."""
+    trusted_proxies: tuple[str, ...] = ()
+    """The networks whose ``X-Forwarded-For`` names the client, for the limit on failed logins."""
 
     @property
     def scheme(self) -> str:
@@ -103,12 +107,13 @@ def split_security(config: Mapping[str, Any]) -> tuple[SecuritySettings, dict[st
         methods=() if "none" in methods else methods,
         mechanisms=_choices(own, MECHANISMS, PASSWORD_MECHANISMS),
         subject_claim=own.get(SUBJECT_CLAIM, "").strip() or "sub",
+        trusted_proxies=_trusted_proxies(own.get(TRUSTED_PROXIES, ""), methods),
     )
     return settings, {key: value for key, value in config.items() if key not in own}
 
 
 def is_security_setting(key: str) -> bool:
-    return key in (AUTHENTICATION, MECHANISMS, SUBJECT_CLAIM) or key.startswith(TLS_PREFIX)
+    return key in (AUTHENTICATION, MECHANISMS, SUBJECT_CLAIM, TRUSTED_PROXIES) or key.startswith(TLS_PREFIX)
 
 
 def _is_enabled(value: Any) -> bool:
@@ -122,6 +127,16 @@ def _choices(config: Mapping[str, str], key: str, valid: tuple[str, ...]) -> tup
         if item.lower() not in spellings:
             raise SettingError(key, f"{item!r} is not one of {', '.join(valid)}")
     return tuple(dict.fromkeys(spellings[item.lower()] for item in given))
+
+
+def _trusted_proxies(text: str, methods: tuple[str, ...]) -> tuple[str, ...]:
+    try:
+        networks = tuple(str(ip_network(item.strip())) for item in text.split(",") if item.strip())
+    except ValueError as error:
+        raise SettingError(TRUSTED_PROXIES, f"expected IP addresses or networks such as 10.0.0.0/8: {error}") from None
+    if networks and BASIC not in methods:
+        raise SettingError(TRUSTED_PROXIES, f"it only applies to passwords, and {AUTHENTICATION} lacks {BASIC}")
+    return networks
 
 
 def _tls(given: Mapping[str, str]) -> ServerTlsSettings | None:
