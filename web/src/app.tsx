@@ -9,6 +9,8 @@ import { AboutContext } from "./lib/about";
 import { messageOf, useQuery } from "./lib/api";
 import type { About } from "./lib/responses";
 import { href, useRoute } from "./lib/router";
+import { session } from "./lib/session";
+import { Account } from "./login";
 import { type Page, SECTIONS, SERVICE_SETTINGS } from "./pages";
 
 const PAGES = Object.values(SECTIONS).flat();
@@ -16,6 +18,8 @@ const THEME_KEY = "ottla.theme";
 
 export function App() {
   const about = useQuery<About>("console", Infinity);
+  const user = about.data?.user;
+  session.exists = user?.can_log_out ?? false;
   const [section = "overview", name] = useRoute().segments;
   const [isPaletteOpen, setPaletteOpen] = useState(false);
   useShortcuts(() => setPaletteOpen(true));
@@ -47,6 +51,7 @@ export function App() {
             </>
           ))}
         </nav>
+        {user && <Account user={user} />}
         <footer>
           <ThemeSelect />
           <span class="muted">{about.data?.version}</span>

@@ -22,6 +22,7 @@ from ottla.settings.errors import SettingError
 
 JAAS: Final = "sasl.jaas.config"
 UNSECURED_TOKENS: Final = "ottla.sasl.oauthbearer.allow.unsecured.tokens"
+RESERVED_USERS: Final = "ottla.sasl.oauthbearer.reserved.users"
 _STRONGEST_FIRST: Final = ("SCRAM-SHA-512", "SCRAM-SHA-256", "PLAIN")
 _CLASS_KEYS: Final = (
     "sasl.server.callback.handler.class",
@@ -311,6 +312,7 @@ def _bearer(settings: ListenerSettings, options: Mapping[str, str], warnings: li
             clock_skew_ms=int(skew)
             if (skew := options.get("unsecuredValidatorAllowableClockSkewMs", "")).isdigit()
             else 0,
+            reserved_users=settings[RESERVED_USERS],
         )
         return BearerSettings(jwks_url=None, claims=claims)
     if not url.startswith(("https://", "http://", "file:")):
@@ -327,6 +329,7 @@ def _bearer(settings: ListenerSettings, options: Mapping[str, str], warnings: li
             audiences=settings["sasl.oauthbearer.expected.audience"],
             subject_claim=settings["sasl.oauthbearer.sub.claim.name"],
             clock_skew_ms=settings["sasl.oauthbearer.clock.skew.seconds"] * 1000,
+            reserved_users=settings[RESERVED_USERS],
         ),
     )
 

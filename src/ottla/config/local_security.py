@@ -15,6 +15,7 @@ SaslProtocol = Literal["SASL_SSL", "SASL_PLAINTEXT"]
 ADMIN: Final = "admin"
 NODE: Final = "node"
 PASSWORD_FILE: Final = "admin.password"  # noqa: S105 - the name of a file
+MECHANISMS: Final = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
 PLAIN_LOGIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"
 _RESERVED: Final = (
     *("listeners", "listener.security.protocol.map", "inter.broker.listener.name", "security.inter.broker.protocol"),
@@ -46,13 +47,27 @@ def node_settings(
     users = f'user_{ADMIN}="{admin_password}" user_{NODE}="{node_password}"'
     return {
         "listener.security.protocol.map": f"{protocol}:{protocol},CONTROLLER:{protocol}",
-        "sasl.enabled.mechanisms": "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512",
+        "sasl.enabled.mechanisms": MECHANISMS,
         "listener.name.controller.sasl.enabled.mechanisms": "PLAIN",
         "sasl.mechanism.inter.broker.protocol": "PLAIN",
         "sasl.mechanism.controller.protocol": "PLAIN",
         "sasl.jaas.config": f'{PLAIN_LOGIN} username="{NODE}" password="{node_password}" {users};',
         "authorizer.class.name": STANDARD_AUTHORIZER,
         "super.users": ";".join(filter(None, (f"User:{ADMIN}", f"User:{NODE}", super_users))),
+    }
+
+
+def token_settings(given: Mapping[str, str], *, issuer: str, jwks_url: str) -> dict[str, str]:
+    """Return the changes to ``node_settings`` with which brokers also accept the tokens of an identity provider.
+
+    An account at the provider with the name of the administrator or of the nodes must not be a super user.
+    """
+    defaults = {"sasl.oauthbearer.expected.issuer": issuer, "sasl.oauthbearer.jwks.endpoint.url": jwks_url}
+    reserved = "ottla.sasl.oauthbearer.reserved.users"
+    return {
+        **{key: value for key, value in defaults.items() if not given.get(key)},
+        "sasl.enabled.mechanisms": f"{MECHANISMS},OAUTHBEARER",
+        reserved: ",".join(filter(None, (ADMIN, NODE, given.get(reserved)))),
     }
 
 

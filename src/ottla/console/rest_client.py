@@ -9,6 +9,7 @@ from typing import Any, Final
 
 import msgspec
 
+from ottla.console.tokens import resending
 from ottla.runtime.http_client import Endpoint, HttpClient, Response, StreamedResponse, TransportError
 from ottla.services.http import JSON, HttpError
 from ottla.services.security.peers import Peers
@@ -29,6 +30,8 @@ class RestClient:
         self._http = self._new_client(read_seconds=READ_SECONDS)
         self._threads = threads
         self._streams = 0
+        # Any request of a session lets its streams continue with the current token.
+        self._send_token = None if endpoint.current_headers is None else partial(self.request, "GET", "/info")
 
     async def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
         """Return the JSON of a successful response; ``null`` if it has no body."""
@@ -75,7 +78,8 @@ class RestClient:
                 response = await in_thread(opened.enter_context, request)
                 if response.status != 200:
                     raise self._rejection(await in_thread(response.read))
-                yield read(response.lines())
+                async with resending(self._send_token):
+                    yield read(response.lines())
         finally:
             self._streams -= 1
             if response is not None:

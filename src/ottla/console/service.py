@@ -6,6 +6,7 @@ from typing import Any
 from starlette.requests import HTTPConnection
 
 from ottla.console.backends import Backends
+from ottla.console.routes import assets
 from ottla.console.routes.endpoint import write_error
 from ottla.console.routes.table import routes
 from ottla.console.settings import console_settings
@@ -15,7 +16,8 @@ from ottla.monitoring.platform import PlatformMetrics
 from ottla.services.http import application
 from ottla.services.metrics import Neighbours
 from ottla.services.security.authenticator import authenticator_for
-from ottla.services.security.routes import caller_of
+from ottla.services.security.routes import Authentication, authenticated, caller_of, public
+from ottla.services.security.settings import BASIC
 
 __all__ = ["Console", "write_error"]
 
@@ -33,8 +35,24 @@ class Console:
         self.metrics = PlatformMetrics(
             self._backends.client_config, neighbours or Neighbours(), is_read_only=settings.read_only
         )
+        authentication: Authentication | None = authenticator
+        pages = assets.routes(authenticated)
+        if settings.single_sign_on is not None:
+            from ottla.console.sso.routes import SingleSignOn  # noqa: PLC0415 - imports an extra
+
+            assert authenticator is not None
+            assert self._users is not None
+            sso = SingleSignOn(
+                settings.single_sign_on,
+                authenticator,
+                self._backends.admin,
+                has_passwords=BASIC in settings.security.methods,
+                on_session_end=self._users.forget,
+            )
+            # The page begins the login. Its files are the same for every cluster.
+            authentication, pages = sso.authentication, [*assets.routes(public), *sso.routes]
         self.app = application(
-            routes(self.backends_for), write_error, metrics=self.metrics, authenticator=authenticator
+            [*pages, *routes(self.backends_for)], write_error, metrics=self.metrics, authenticator=authentication
         )
 
     async def backends_for(self, request: HTTPConnection) -> Backends:

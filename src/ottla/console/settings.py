@@ -6,6 +6,7 @@ from typing import Any, Final
 
 from msgspec import Struct
 
+from ottla.console.sso import settings as sso
 from ottla.runtime.host.cgroups import available_resources
 from ottla.runtime.http_client import Endpoint, parse_endpoint
 from ottla.services.security.settings import SecuritySettings, split_security
@@ -19,7 +20,7 @@ SQL_URL: Final = "ottla.console.sql.url"
 QUERY_TIMEOUT: Final = "ottla.console.query.timeout.ms"
 QUERY_MEMORY: Final = "ottla.console.query.memory.bytes"
 QUERY_PROCESSES: Final = "ottla.console.query.processes"
-_KEYS: Final = (READ_ONLY, CONNECT_URL, SQL_URL, QUERY_TIMEOUT, QUERY_MEMORY, QUERY_PROCESSES)
+_KEYS: Final = (READ_ONLY, CONNECT_URL, SQL_URL, QUERY_TIMEOUT, QUERY_MEMORY, QUERY_PROCESSES, *sso.KEYS)
 
 
 class QueryLimits(Struct, frozen=True, kw_only=True):
@@ -39,6 +40,7 @@ class ConsoleSettings(Struct, frozen=True, kw_only=True):
     clients: dict[str, Any]
     security: SecuritySettings = SecuritySettings()
     query_limits: QueryLimits = QueryLimits()
+    single_sign_on: sso.SsoSettings | None = None
     warnings: tuple[str, ...] = ()
 
 
@@ -51,6 +53,8 @@ def console_settings(config: Mapping[str, Any]) -> ConsoleSettings:
     read_only = str(config.get(READ_ONLY, "false")).strip().lower()
     if read_only not in ("true", "false"):
         raise SettingError(READ_ONLY, f"expected true or false, not {read_only!r}")
+    if (single_sign_on := sso.sso_settings(config)) is not None:
+        sso.check_accepts_tokens(security)
     return ConsoleSettings(
         read_only=read_only == "true",
         connect=_endpoint(config, CONNECT_URL),
@@ -58,6 +62,8 @@ def console_settings(config: Mapping[str, Any]) -> ConsoleSettings:
         clients={key: value for key, value in config.items() if not key.startswith(PREFIX) and key != "listeners"},
         security=security,
         query_limits=_query_limits(config),
+        single_sign_on=single_sign_on,
+        warnings=() if single_sign_on is None else single_sign_on.warnings,
     )
 
 

@@ -45,6 +45,8 @@ class Endpoint(Struct, frozen=True):
 
     url: str
     authorization: str | None = None
+    current_headers: Callable[[], Mapping[str, str]] | None = None
+    """Is called for each request, for credentials that change."""
 
     def __repr__(self) -> str:
         return f"Endpoint({self.url!r})"
@@ -184,6 +186,7 @@ class HttpClient:
         ``keep_alive_seconds`` is reused; a request then fails if the server closes it at the same moment."""
         self.url = endpoint.url
         self._headers = {} if endpoint.authorization is None else {"Authorization": endpoint.authorization}
+        self._current_headers = endpoint.current_headers
         self._connect_seconds, self._read_seconds = connect_seconds, read_seconds
         self._tls = tls
         self._proxy = proxy
@@ -209,6 +212,7 @@ class HttpClient:
         from urllib3 import Timeout  # noqa: PLC0415 - slow to import
 
         url = self.url.rstrip("/") + path if path else self.url
+        current = {} if self._current_headers is None else self._current_headers()
         with _transport_errors():
             pool = self._pool()
         # The pool is called directly, because the manager would resolve the dots in a path such as /subjects/..
@@ -220,7 +224,7 @@ class HttpClient:
                     method,
                     target,
                     body,
-                    {**self._headers, **(headers or {})},
+                    {**self._headers, **current, **(headers or {})},
                     retries=False,
                     redirect=False,
                     assert_same_host=False,

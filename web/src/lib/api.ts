@@ -2,6 +2,7 @@
 
 import { useEffect, useState } from "preact/hooks";
 import { parse, stringify } from "./json";
+import { browserKey, noticeChallenge, withBrowserKey } from "./session";
 
 const ROOT = "api/v1/";
 const CHANGED = "ottla:changed";
@@ -30,7 +31,8 @@ export function withParams(target: string, params: Params): string {
     : target;
 }
 
-export const apiUrl = (target: string) => ROOT + target;
+/** Returns the URL for a link or a WebSocket. */
+export const apiUrl = (target: string) => withBrowserKey(ROOT + target);
 
 export const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
 
@@ -38,12 +40,14 @@ export const request = async <T>(method: string, target: string, body?: unknown,
   parse<T>(await requestText(method, target, body, signal));
 
 export async function requestText(method: string, target: string, body?: unknown, signal?: AbortSignal) {
-  const content = body === undefined ? {} : { body: stringify(body), headers: { "Content-Type": "application/json" } };
-  const response = await fetch(apiUrl(target), { method, signal, ...content }).catch((error) => {
+  const content = body === undefined ? undefined : stringify(body);
+  const headers = { "Ottla-Browser-Key": browserKey(), ...(content && { "Content-Type": "application/json" }) };
+  const response = await fetch(ROOT + target, { method, signal, headers, body: content }).catch((error) => {
     throw signal?.aborted ? error : new Error("The console's server is not reachable.");
   });
   const text = await response.text();
   if (response.ok) return text;
+  noticeChallenge(response);
   const isJson = response.headers.get("Content-Type")?.includes("json");
   const message = isJson ? parse<{ error: string }>(text).error : `${response.status} ${response.statusText}`;
   throw new ApiError(message, response.status);

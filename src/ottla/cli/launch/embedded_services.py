@@ -51,6 +51,7 @@ log = get_logger(__name__)
 
 SERVICES_HOST: Final = "ottla.services.host"
 CONSOLE_PREFIX: Final = "ottla.console."
+SSO_PREFIX: Final = "ottla.console.oidc."
 SQL_CONNECT_URL: Final = "ksql.connect.url"
 SQL_STATE_DIR: Final = "ksql.streams.state.dir"
 WORK: Final = {"connect": "connect-configs", "sql": "_confluent-ksql-default__command_topic"}
@@ -90,6 +91,8 @@ def plan_services(ports: Mapping[str, int], config: "BrokerConfig") -> ServicesP
     has_settings = any(is_security_setting(key) or key.startswith(SERVICES_CLIENT_PREFIX) for key in given)
     if has_settings or config.broker_listeners[0].protocol != "PLAINTEXT":
         _secure(config, settings, own_settings)
+    if any(key.startswith(SSO_PREFIX) for key in console):
+        _check_console_settings(console, settings)
     if own_settings["connect"]:
         _check_connect_settings(own_settings["connect"], settings)
     return ServicesPlan(
@@ -160,6 +163,13 @@ def _rest_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str
         for warning in rest_settings({"bootstrap.servers": "localhost:9092", **given}).warnings:
             log.warning("REST proxy setting", reason=warning)
     return given
+
+
+def _check_console_settings(own: Mapping[str, str], shared: Mapping[str, str]) -> None:
+    from ottla.console.settings import console_settings
+
+    for warning in console_settings({**shared, **own}).warnings:
+        log.warning("console setting", reason=warning)
 
 
 def _sql_settings(config: "BrokerConfig", ports: Mapping[str, int]) -> dict[str, str]:
@@ -292,6 +302,10 @@ def start_services(
         own_settings["sql"] = {SQL_CONNECT_URL: addresses["connect"], **own_settings.get("sql", {})}
     urls = {f"{CONSOLE_PREFIX}{name}.url": addresses[name] for name in ("connect", "sql") if name in sockets}
     own_settings["console"] = {**urls, **own_settings.get("console", {})}
+    if "console" in sockets and any(key.startswith(SSO_PREFIX) for key in own_settings["console"]):
+        from ottla.console.sso.settings import with_redirect_uri
+
+        own_settings["console"] = with_redirect_uri(own_settings["console"], addresses["console"])
 
     def with_work() -> tuple[str, ...]:
         return tuple(name for name, topic in work_topics(plan).items() if name in sockets and holds_records(topic))

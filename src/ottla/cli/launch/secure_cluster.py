@@ -19,7 +19,7 @@ from msgspec.structs import replace
 
 from ottla.cli import profiles
 from ottla.cli.connection import OWN_ADDRESSES_ONLY
-from ottla.cli.launch.embedded_services import SERVICES_HOST
+from ottla.cli.launch.embedded_services import SERVICES_HOST, SSO_PREFIX
 from ottla.cli.launch.node_directories import node_directory
 from ottla.cli.launch.services_process import REGISTRY_URL
 from ottla.cli.launch.start_settings import SECURE, SECURE_LISTENERS, SECURED_MARK
@@ -27,7 +27,14 @@ from ottla.cli.output.printing import say
 from ottla.cli.service_login import CONNECT_URL, METRICS_URL, SQL_URL
 from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.broker import BrokerConfig
-from ottla.config.local_security import ADMIN, PASSWORD_FILE, PLAIN_LOGIN, client_settings, node_settings
+from ottla.config.local_security import (
+    ADMIN,
+    PASSWORD_FILE,
+    PLAIN_LOGIN,
+    client_settings,
+    node_settings,
+    token_settings,
+)
 from ottla.config.sources import Settings
 from ottla.runtime.private_files import private_mode, write_private
 
@@ -62,6 +69,8 @@ class SecureCluster:
             node_password=secrets.token_hex(16),
             super_users=settings.values.get("super.users", ""),
         )
+        if any(key.startswith(SSO_PREFIX) for key in settings.values):
+            self.settings |= _provider_settings(settings.values)
 
     @property
     def assignments(self) -> tuple[str, ...]:
@@ -144,6 +153,20 @@ class SecureCluster:
             "ssl.truststore.type=PEM\n"
             f"ssl.truststore.location={json.dumps(self._ca_file)[1:-1]}\n"  # JSON's escapes are valid in properties.
         )
+
+
+def _provider_settings(given: Mapping[str, str]) -> dict[str, str]:
+    """Return the settings with which brokers accept the tokens of the console's identity provider."""
+    from ottla.console.sso.discovery import ProviderError, discover
+    from ottla.console.sso.settings import sso_settings
+
+    try:
+        if (sso := sso_settings(given)) is None:
+            return {}
+        jwks_url = given.get("sasl.oauthbearer.jwks.endpoint.url") or discover(sso.issuer).jwks_uri
+    except (ValueError, ProviderError) as error:
+        raise click.UsageError(str(error)) from None
+    return token_settings(given, issuer=sso.issuer, jwks_url=jwks_url)
 
 
 def _read_password(path: Path) -> str | None:

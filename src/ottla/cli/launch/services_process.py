@@ -156,6 +156,10 @@ def make_service(
         config = {"host.name": host, **config, "port": str(port)}
     elif name == "sql":
         config = {SQL_LISTENER: url_of(listening, split_security(config)[0].scheme), **config}
+    elif name == "console":
+        from ottla.console.sso.settings import with_redirect_uri
+
+        config = with_redirect_uri(config, url_of(listening, split_security(config)[0].scheme))
     make = getattr(import_module(known.module), known.name)
     further: dict[str, object] = {} if name in USER_ACTORS else {"quotas": quotas}
     if name == "console":

@@ -9,7 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.services.http import HttpError
-from ottla.services.security.routes import HttpRoute, authenticated
+from ottla.services.security.routes import HttpRoute, Rule
 
 MEDIA_TYPES: Final = {
     "html": "text/html",
@@ -45,4 +45,5 @@ def _assets() -> dict[str, tuple[bytes, str]]:
     return {name: (content, f'"{sha256(content).hexdigest()[:16]}"') for name, content in contents.items()}
 
 
-ROUTES: Final = tuple(HttpRoute("GET", path, authenticated, asset) for path in ("/", "/static/{file}"))
+def routes(rule: Rule) -> list[HttpRoute]:
+    return [HttpRoute("GET", path, rule, asset) for path in ("/", "/static/{file}")]

@@ -15,12 +15,13 @@ from ottla.console.monitor.tiers import TieredPartition
 from ottla.console.monitor.topics import PartitionSummary
 from ottla.console.routes.endpoint import Endpoint, Input, body, parameters
 from ottla.console.routes.listing import Listing, ListParameters, listing
-from ottla.console.routes.responses import About, BrokerList, Summary
+from ottla.console.routes.responses import About, BrokerList, CurrentUser, Summary
 from ottla.console.standard_sql.runner import is_installed
 from ottla.monitoring.acknowledge import acknowledge
 from ottla.monitoring.health import judge_platform
 from ottla.monitoring.jobs import STALL_SECONDS
 from ottla.operations.rows import Acknowledged, ClusterHealth, JobName
+from ottla.services.security.routes import caller_of
 
 TOP_ROWS: Final = 6
 
@@ -41,9 +42,17 @@ class PartitionParameters(ListParameters, frozen=True, kw_only=True):
     internal: bool = False
 
 
-async def about(_: Request, backends: Backends) -> About:
+async def about(request: Request, backends: Backends) -> About:
+    caller = caller_of(request)
+    has_session = caller.token is not None
+    name = caller.name if has_session else (caller.principal or caller.name).removeprefix("User:")
+    user = CurrentUser(name=name, principal=caller.principal, can_log_out=has_session)
     return About(
-        version=__version__, read_only=backends.read_only, services=backends.services, standard_sql=is_installed()
+        version=__version__,
+        read_only=backends.read_only,
+        services=backends.services,
+        standard_sql=is_installed(),
+        user=user if caller.is_restricted else None,
     )
 
 

@@ -17,6 +17,14 @@ from ottla.formats.display.dead_letters import DeadLetterRow
 from ottla.operations.rows import BrokerRow, ClusterInfo, ConfigEntry, GroupDescription, LogDirRow, SeekRow
 
 
+class CurrentUser(Struct, frozen=True, kw_only=True):
+    """``principal`` is its name in ACLs. Only a session of single sign-on has a logout."""
+
+    name: str
+    principal: str | None
+    can_log_out: bool
+
+
 class About(Struct, frozen=True, kw_only=True):
     """``services`` are those that are configured. ``standard_sql`` says whether its extra is installed."""
 
@@ -24,6 +32,7 @@ class About(Struct, frozen=True, kw_only=True):
     read_only: bool
     services: list[Service]
     standard_sql: bool
+    user: CurrentUser | None
 
 
 class Summary(Struct, frozen=True, kw_only=True):

@@ -1,11 +1,10 @@
-"""All routes of the console."""
+"""The routes of the console's API."""
 
 from typing import Final
 
 from starlette.routing import BaseRoute
 
 from ottla.console.routes import (
-    assets,
     cluster,
     configs,
     dead_letters,
@@ -36,4 +35,4 @@ ENDPOINTS: Final[tuple[Endpoint | StreamEndpoint, ...]] = (
 
 
 def routes(backends_for: BackendsFor) -> list[BaseRoute]:
-    return [*assets.ROUTES, *(endpoint.route(backends_for) for endpoint in ENDPOINTS)]
+    return [endpoint.route(backends_for) for endpoint in ENDPOINTS]

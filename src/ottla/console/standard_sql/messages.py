@@ -9,13 +9,15 @@ RESULT_BYTES_MAX: Final = 16 * 1024 * 1024
 
 
 class Request(Struct, frozen=True, kw_only=True):
-    """To the process."""
+    """To the process. Any further line is a newer ``token``."""
 
     sql: str
     config: dict[str, Any]
     """The settings of the user's clients for Kafka and the schema registry, with their credentials."""
     memory_bytes_max: int
     directory: str
+    token: str | None = None
+    """That of a user of single sign-on, whose ``config`` has no credentials."""
 
 
 class Answer(Struct, frozen=True, kw_only=True, tag=True):

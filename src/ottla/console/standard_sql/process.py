@@ -7,6 +7,7 @@ import os
 import sys
 import threading
 from collections.abc import Iterator
+from contextlib import suppress
 from typing import Any, Final, Literal, NoReturn
 
 import duckdb
@@ -20,6 +21,7 @@ from ottla.analytics.watchdog import MemoryCeiling, Watchdog
 from ottla.client import AuthorizationError, KafkaError
 from ottla.console.settings import QUERY_MEMORY
 from ottla.console.standard_sql.messages import RESULT_BYTES_MAX, ROWS_MAX, Answer, Failure, Request
+from ottla.console.tokens import TokenSource, token_settings
 from ottla.formats.registry_client import RegistryClientError
 from ottla.runtime.children import receive_settings
 
@@ -29,6 +31,8 @@ _MESSAGE_CHARACTERS_MAX: Final = 4000
 
 def main() -> None:
     request = receive_settings(Request)
+    if request.token is not None:
+        request.config.update(token_settings(_following(request.token)))
     watchdog = Watchdog(request.directory)
     # What a library prints must not become a part of the reply.
     output = os.fdopen(os.dup(sys.stdout.fileno()), "wb")
@@ -53,6 +57,19 @@ def main() -> None:
         reply(_run(request))
     except (duckdb.Error, AnalyticsError, KafkaError, RegistryClientError, OSError) as error:
         reply(_failure(error))
+
+
+def _following(token: str) -> TokenSource:
+    """Return a source of the latest token that the console has sent."""
+
+    def read() -> None:
+        nonlocal token
+        with suppress(OSError):
+            for line in sys.stdin.buffer:
+                token = line.decode().strip()
+
+    threading.Thread(target=read, name="tokens", daemon=True).start()
+    return lambda: token
 
 
 def _run(request: Request) -> Answer:

@@ -11,6 +11,7 @@ import msgspec
 
 from ottla.console.settings import QUERY_TIMEOUT, ConsoleSettings
 from ottla.console.standard_sql.messages import RESULT_BYTES_MAX, Answer, Failure, Request
+from ottla.console.tokens import resending, split_token
 from ottla.runtime.children import start_connected
 from ottla.services.http import HttpError
 from ottla.services.quotas.fairness import CURRENT_USER, FairSlots
@@ -53,9 +54,21 @@ class StandardSql:
         return reply
 
     async def _run(self, sql: str, config: Mapping[str, Any]) -> Answer | Failure:
+        token, fixed = split_token(config)
+
+        async def current_token() -> str | None:
+            return None if token is None else await asyncio.to_thread(token)
+
+        async def send_token() -> None:
+            child.writer.write(f"{await current_token()}\n".encode())
+
         with TemporaryDirectory(prefix="ottla-console-", ignore_cleanup_errors=True) as directory:
             request = Request(
-                sql=sql, config=dict(config), memory_bytes_max=self._limits.memory_bytes_max, directory=directory
+                sql=sql,
+                config=fixed,
+                memory_bytes_max=self._limits.memory_bytes_max,
+                directory=directory,
+                token=await current_token(),
             )
             try:
                 child = await start_connected(PROCESS_MODULE, line_bytes_max=2 * RESULT_BYTES_MAX)
@@ -64,8 +77,9 @@ class StandardSql:
             line = b""
             try:
                 child.writer.write(msgspec.json.encode(request) + b"\n")
-                with suppress(ConnectionError, ValueError):
-                    line = await child.reader.readline()
+                async with resending(None if token is None else send_token):
+                    with suppress(ConnectionError, ValueError):
+                        line = await child.reader.readline()
             finally:
                 status = child.kill()
         if not line.endswith(b"\n"):

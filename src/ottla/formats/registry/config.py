@@ -82,7 +82,12 @@ SETTINGS: Final = Definition(
             "Where bearer tokens come from. By default it follows from the settings below.",
             choices=("STATIC_TOKEN", "OAUTHBEARER"),
         ),
-        Setting("bearer.auth.token", Type.PASSWORD, "A static bearer token.", validator=_check_header),
+        Setting(
+            "bearer.auth.token",
+            Type.PASSWORD,
+            "A static bearer token. In Python it may be a function, which is called for each request.",
+            validator=_check_header,
+        ),
         Setting("bearer.auth.issuer.endpoint.url", Type.STRING, "The token endpoint for OAuth client credentials."),
         Setting("bearer.auth.client.id", Type.STRING, "The OAuth client id."),
         Setting("bearer.auth.client.secret", Type.PASSWORD, "The OAuth client secret."),
@@ -140,13 +145,17 @@ def registry_config(config: Mapping[str, Any], url: str | None = None) -> Regist
 
     No file is opened and no request is sent.
     """
+    token = config.get("bearer.auth.token")
+    if callable(token):
+        config = {**config, "bearer.auth.token": "function"}  # It conflicts with the same settings as a static token.
     settings = _parse(config if url is None else _with_url(config, url))
     tls = _tls(settings)
+    configured_token = _bearer_token(settings, tls)
     timeout_ms = settings["timeout"] * 1000
     return RegistryConfig(
         endpoints=_endpoints(settings),
         headers={header: settings[name] for name, header in _ROUTING_HEADERS.items() if name in settings},
-        bearer_token=_bearer_token(settings, tls),
+        bearer_token=token if callable(token) else configured_token,
         tls=None if tls is None else tls.context,
         proxy=_proxy(settings),
         connect_seconds=(settings["http.connect.timeout.ms"] or timeout_ms) / 1000,

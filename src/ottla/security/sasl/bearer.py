@@ -30,6 +30,8 @@ class ClaimRules(Struct, frozen=True, kw_only=True):
     audiences: tuple[str, ...] = ()
     subject_claim: str = "sub"
     clock_skew_ms: int = 30_000
+    reserved_users: tuple[str, ...] = ()
+    """Those of other mechanisms. The provider may let its users choose their names."""
 
     def identity_of(self, claims: Mapping[str, Any], now_ms: int) -> Identity:
         """Return the user of a token whose signature is valid. Raises ``AuthenticationFailed``."""
@@ -48,6 +50,8 @@ class ClaimRules(Struct, frozen=True, kw_only=True):
         subject = claims.get(self.subject_claim)
         if not isinstance(subject, str) or not subject.strip():
             raise invalid_token(f"it has no {self.subject_claim} claim")
+        if subject in self.reserved_users:
+            raise invalid_token(f"its user {quoted(subject)} is reserved for another login")
         return Identity(
             user_principal(subject), expires_ms=expires_ms if expires_ms > now_ms else expires_ms + self.clock_skew_ms
         )

@@ -28,6 +28,10 @@ CONCURRENT_LOGINS_MAX: Final = 64
 """Well below the number of unauthenticated connections that a broker accepts."""
 
 
+class MechanismNotOffered(HttpError):
+    """The brokers have not looked at the credentials."""
+
+
 class _Login:
     """The connection of one user. ``lock`` keeps it open while a request is on it."""
 
@@ -75,7 +79,7 @@ class Logins:
         except AuthenticationError as error:
             login.expires_at = 0.0
             if error.code is ErrorCode.UNSUPPORTED_SASL_MECHANISM and len(candidates) == 1:
-                raise HttpError(401, f"authentication failed: {error.message}") from None
+                raise MechanismNotOffered(401, f"authentication failed: {error.message}") from None
             raise HttpError(401, "authentication failed: Kafka does not accept these credentials") from None
         except (KafkaError, OSError) as error:
             log.warning("a user could not be checked", reason=repr(error))

@@ -63,6 +63,11 @@ class UserClients(Generic[ClientsT]):
             session.used_at = monotonic()
             return session.clients
 
+    def forget(self, key: str) -> None:
+        """Stop the clients for a ``Caller.key`` whose credentials have ended."""
+        if key in self._by_key:
+            self._drop(key)
+
     async def stop(self) -> None:
         for key in list(self._by_key):
             self._drop(key)
@@ -93,10 +98,10 @@ class UserClients(Generic[ClientsT]):
         task.add_done_callback(self._stopping.discard)
 
 
-def with_login(config: Mapping[str, Any], login: Mapping[str, str]) -> dict[str, Any]:
+def with_login(config: Mapping[str, Any], login: Mapping[str, Any]) -> dict[str, Any]:
     """Return the settings of Kafka's and the registry's clients with a user's credentials in the place of all others.
 
-    ``login`` is the result of ``Authenticator.client_settings``.
+    ``login`` is the result of ``Authenticator.client_settings``, or has the settings for both kinds of clients.
     """
     clients: dict[str, Any] = {
         key: value
@@ -107,6 +112,6 @@ def with_login(config: Mapping[str, Any], login: Mapping[str, str]) -> dict[str,
         clients["schema.registry.url"] = ",".join(parse_endpoint(url).url for url in parse_list(urls))
         if "sasl.password" in login:
             clients["basic.auth.user.info"] = f"{login['sasl.username']}:{login['sasl.password']}"
-        else:
+        elif "sasl.oauthbearer.token" in login:
             clients["bearer.auth.token"] = login["sasl.oauthbearer.token"]
     return clients | dict(login)

@@ -170,7 +170,7 @@ class QueryRoutes:
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
         query.source_warnings += await self._source_warnings(query.plan, caller)
-        close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.key, query.quota), query)
+        close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.user_key, query.quota), query)
         return Result(self._pushed(query, header, form, select), form.media_type, close)
 
     async def _source_warnings(self, plan: Plan, caller: Caller) -> tuple[str, ...]:
@@ -201,7 +201,7 @@ class QueryRoutes:
         printer = TopicPrinter(statement, replace(cluster, schemas=schemas_for(caller, cluster.schemas)))
         quota = self._engine.quotas.of(caller.principal, READS)
         with metered(quota.meter()):
-            close = await self._open(TransientQuery(query_id, text, None, {}, caller.key, quota), printer)
+            close = await self._open(TransientQuery(query_id, text, None, {}, caller.user_key, quota), printer)
         return Result(self._printed(printer, query_id, form), "text/plain", close)
 
     async def _open(

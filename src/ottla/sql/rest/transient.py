@@ -22,8 +22,8 @@ class TransientQuery(Struct, frozen=True):
     text: str
     plan: Plan | None
     properties: Properties
-    owner: str
-    """The ``Caller.key`` of its request."""
+    owner: str | None
+    """The ``Caller.user_key`` of its request."""
     quota: UserQuota
 
 
@@ -58,7 +58,7 @@ class TransientQueries:
         if await caller.is_administrator():
             return self
         own = TransientQueries()
-        own._by_id = {key: query for key, query in self._by_id.items() if query.owner == caller.key}
+        own._by_id = {key: query for key, query in self._by_id.items() if query.owner == caller.user_key}
         return own
 
     async def close(self, query_id: str, caller: Caller) -> TransientQuery | None:
