@@ -188,6 +188,7 @@ nav:
       - ACLs: security/acls.md
       - Secrets in configurations: security/config-providers.md
       - The HTTP services: security/http-services.md
+      - Single sign-on: security/single-sign-on.md
       - Two teams on a cluster: security/two-teams.md
       - Secure a running cluster: security/secure-a-cluster.md
   - Reference:

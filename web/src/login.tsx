@@ -41,7 +41,7 @@ export function useLoginPrompt(): Prompt | undefined {
   const [prompt, setPrompt] = useState<Prompt>();
   useLayoutEffect(() => {
     function onLoginRequired(event: Event) {
-      if (document.querySelector("form")) {
+      if (document.querySelector("dialog form, form.stack")) {
         toast("Your session has ended. To keep your input, log in again in another tab.", "bad");
       } else setPrompt({ hasPasswords: (event as CustomEvent<boolean>).detail });
     }
