@@ -26,6 +26,18 @@ from ottla.runtime.http_client import Endpoint, HttpClient
 pytest.importorskip("authlib")
 
 PLACE = "topics/orders?tab=config"
+STREAM_UNTIL_LOGOUT = """new Promise((resolve, reject) => {
+  const key = localStorage["ottla.browser-key"];
+  localStorage.removeItem("ottla.logged-in:/");
+  const socket = new WebSocket(`api/v1/sql/script?browser_key=${key}`);
+  socket.onopen = () => socket.send(JSON.stringify({ sql: "PRINT orders FROM BEGINNING;" }));
+  socket.onclose = () => reject(new Error("closed before its first record"));
+  socket.onmessage = ({ data }) => {
+    if (!data.includes("tea")) return;
+    socket.onclose = () => resolve();
+    fetch("api/v1/session", { method: "DELETE", headers: { "Ottla-Browser-Key": key } });
+  };
+})"""
 
 
 @dataclass
@@ -268,6 +280,14 @@ def test_a_push_query_outlives_its_token_and_ends_with_its_session(site: Site) -
             tab.page.wait_for_timeout(1000)
         site.run("echo still-running | ottla produce orders-live")
         tab.shows("still-running")
-        logout = "fetch('api/v1/session', {method: 'DELETE', headers: {'Ottla-Browser-Key': localStorage[key]}})"
-        tab.page.evaluate(f"key => (localStorage.removeItem('ottla.logged-in:/'), {logout})", "ottla.browser-key")
-        tab.page.locator(".login").wait_for()
+        tab.page.evaluate(STREAM_UNTIL_LOGOUT)
+
+
+@pytest.mark.soak
+def test_a_statement_of_standard_sql_outlives_its_token(site: Site) -> None:
+    site.provider.change(seconds=5)
+    with opened(site) as tab:
+        sign_in(tab, "alice")
+        account(tab).wait_for()
+        run_sql(tab, "SELECT _value FROM public.orders WHERE (SELECT sleep_ms(40000)) IS NULL")
+        expect(tab.page.locator(".workbench td:has(.cell)")).to_have_text(["tea"], timeout=2 * WAIT_MS)
