@@ -244,7 +244,9 @@ def test_a_standalone_console_behind_a_proxy_with_a_path(site: Site) -> None:
         "console.oidc.redirect.uri": f"{site.proxy.url}/kafka/",
     }
     options = [f"-cottla.{key}={value}" for key, value in settings.items()]
-    with serving("console", site.urls["bootstrap"], site.directory, f"--config={home}/admin.properties", *options) as own:
+    with serving(
+        "console", site.urls["bootstrap"], site.directory, f"--config={home}/admin.properties", *options
+    ) as own:
         backend = HttpClient(Endpoint(own.url), connect_seconds=60, read_seconds=60)
         bodies = []
 

@@ -16,7 +16,7 @@ TokenSource = Callable[[], str]
 
 
 def token_settings(token: TokenSource) -> dict[str, Any]:
-    """Return the settings with which the clients of Kafka and of the registry ask for the token whenever they need it."""
+    """Return the settings with which the clients of Kafka and the registry ask for the token when they need it."""
     return {"sasl.mechanism": "OAUTHBEARER", "oauth_cb": lambda _: token(), "bearer.auth.token": token}
 
 

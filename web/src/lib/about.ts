@@ -5,4 +5,10 @@ import type { About } from "./responses";
 
 export type Service = About["services"][number];
 
-export const AboutContext = createContext<About>({ version: "", read_only: true, services: [], standard_sql: false, user: null });
+export const AboutContext = createContext<About>({
+  version: "",
+  read_only: true,
+  services: [],
+  standard_sql: false,
+  user: null,
+});

@@ -8,6 +8,7 @@ export interface About {
   read_only: boolean;
   services: ("registry" | "connect" | "sql")[];
   standard_sql: boolean;
+  user: CurrentUser | null;
 }
 
 /** `not_checked` says which jobs could not be asked for their losses. */
@@ -68,6 +69,13 @@ export interface ClusterInfo {
   partitions: number;
   under_replicated: number;
   offline: number;
+}
+
+/** `principal` is its name in ACLs. Only a session of single sign-on has a logout. */
+export interface CurrentUser {
+  name: string;
+  principal: string | null;
+  can_log_out: boolean;
 }
 
 export interface DeadLetterPage {

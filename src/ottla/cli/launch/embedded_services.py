@@ -300,12 +300,7 @@ def start_services(
             own_settings["connect"] = with_converter_registry(own_settings["connect"], config, addresses["registry"])
     if "connect" in sockets:
         own_settings["sql"] = {SQL_CONNECT_URL: addresses["connect"], **own_settings.get("sql", {})}
-    urls = {f"{CONSOLE_PREFIX}{name}.url": addresses[name] for name in ("connect", "sql") if name in sockets}
-    own_settings["console"] = {**urls, **own_settings.get("console", {})}
-    if "console" in sockets and any(key.startswith(SSO_PREFIX) for key in own_settings["console"]):
-        from ottla.console.sso.settings import with_redirect_uri
-
-        own_settings["console"] = with_redirect_uri(own_settings["console"], addresses["console"])
+    own_settings["console"] = _with_addresses(own_settings.get("console", {}), addresses)
 
     def with_work() -> tuple[str, ...]:
         return tuple(name for name, topic in work_topics(plan).items() if name in sockets and holds_records(topic))
@@ -345,3 +340,13 @@ def _reached_at(
     if "sql" in sockets:
         defaults["sql"] = {SQL_LISTENER: url_of(sockets["sql"], "http", host)}
     return dict(own_settings) | {name: default | own_settings.get(name, {}) for name, default in defaults.items()}
+
+
+def _with_addresses(console: Mapping[str, str], addresses: Mapping[str, str]) -> dict[str, str]:
+    """Return the console's settings, in which the services of this process are the defaults of addresses."""
+    urls = {f"{CONSOLE_PREFIX}{name}.url": addresses[name] for name in ("connect", "sql") if name in addresses}
+    if "console" in addresses and any(key.startswith(SSO_PREFIX) for key in console):
+        from ottla.console.sso.settings import with_redirect_uri
+
+        console = with_redirect_uri(console, addresses["console"])
+    return {**urls, **console}

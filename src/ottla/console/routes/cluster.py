@@ -44,9 +44,8 @@ class PartitionParameters(ListParameters, frozen=True, kw_only=True):
 
 async def about(request: Request, backends: Backends) -> About:
     caller = caller_of(request)
-    has_session = caller.token is not None
-    name = caller.name if has_session else (caller.principal or caller.name).removeprefix("User:")
-    user = CurrentUser(name=name, principal=caller.principal, can_log_out=has_session)
+    name = caller.name.removeprefix("User:")
+    user = CurrentUser(name=name, principal=caller.principal, can_log_out=caller.token is not None)
     return About(
         version=__version__,
         read_only=backends.read_only,

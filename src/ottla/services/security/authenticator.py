@@ -44,7 +44,7 @@ _WITH_PASSWORD: Final[Mapping[str, type[Plain | ScramSha256 | ScramSha512]]] = {
 
 
 class Authenticator:
-    """Implements ``Authentication`` for one service. ``clients`` has the settings of the service's own Kafka clients."""
+    """Implements ``Authentication`` for one service. ``clients`` has the settings of its own Kafka clients."""
 
     def __init__(self, settings: SecuritySettings, clients: Mapping[str, Any], service: str = "") -> None:
         """``service`` is its name in the audit log. Raises ``SettingError``."""
@@ -106,8 +106,8 @@ class Authenticator:
             running = self._sessions.setdefault((principal, session), permissions)
             running.continue_with(permissions)
             permissions = running
-        trail = self.trail(request, principal or name)
-        return Caller(name, key, permissions, header, principal=principal, audit=trail)
+        name = principal or name
+        return Caller(name, key, permissions, header, principal=principal, audit=self.trail(request, name))
 
     @contextmanager
     def _limited(self, request: HTTPConnection, user: str, password: str) -> Iterator[None]:

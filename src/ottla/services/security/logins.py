@@ -116,7 +116,7 @@ class LoginPermissions:
 
     def continue_with(self, newer: "LoginPermissions") -> None:
         """Use the credentials of a later request of the same user from now on."""
-        self._key, self._candidates = newer._key, newer._candidates
+        self._key, self._candidates = newer._key, newer._candidates  # noqa: SLF001 - of the same class
 
     async def verify(self) -> Sasl:
         """Return the mechanism with which Kafka accepts the user. Raises ``HttpError``."""

@@ -170,7 +170,9 @@ class QueryRoutes:
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
         query.source_warnings += await self._source_warnings(query.plan, caller)
-        close = await self._open(TransientQuery(query_id, text, query.plan, properties, caller.user_key, query.quota), query)
+        close = await self._open(
+            TransientQuery(query_id, text, query.plan, properties, caller.user_key, query.quota), query
+        )
         return Result(self._pushed(query, header, form, select), form.media_type, close)
 
     async def _source_warnings(self, plan: Plan, caller: Caller) -> tuple[str, ...]:
