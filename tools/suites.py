@@ -123,6 +123,7 @@ SUITES: Mapping[str, tuple[str, ...]] = {
     "tests/platform/test_secured_*.py": PLATFORM,
     "tests/platform/test_serialisers.py": ("registry",),
     "tests/platform/test_served_versions.py": ("cli", *SERVICES),
+    "tests/platform/test_single_sign_on.py": (*PLATFORM, "analytics"),
     "tests/platform/test_service_secrets.py": ("cli", *SERVICES),
     "tests/platform/test_setting_secrets.py": ("cli", *SERVICES),
     "tests/platform/test_sql*.py": ("cli", "sql", "registry"),

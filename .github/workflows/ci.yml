@@ -57,9 +57,6 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: actions/setup-node@v5
-        with:
-          node-version: "22"
       - uses: ./.github/actions/servers
       - run: .ci/run --no-skips
 

@@ -1,5 +1,5 @@
 name: Tools for the servers
-description: Prepares a Debian container for tools/servers, with Java, Maven, micromamba and the cache of jars
+description: Prepares a Debian container for tools/servers, with Java, Maven, Node, micromamba and the cache of jars
 
 runs:
   using: composite
@@ -9,6 +9,9 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update
         apt-get install -y --no-install-recommends openjdk-17-jdk-headless maven
+    - uses: actions/setup-node@v5
+      with:
+        node-version: "22"
     - uses: mamba-org/setup-micromamba@v2
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
