@@ -198,6 +198,7 @@ class Packed(Sequence[bytes | None]):
         wanted = range(self._length)[index]
         if isinstance(wanted, int):
             return self[wanted : wanted + 1].chunks[0][0]
+        assert wanted.step == 1
         chunks = []
         first = 0
         for chunk in self.chunks:

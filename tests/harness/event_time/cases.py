@@ -171,7 +171,7 @@ class Generator:
             CREATE TABLE result {self._sink()} AS SELECT zone, AS_VALUE(zone) AS a, WINDOWSTART AS b, COUNT(*) AS n
             FROM a WINDOW {kind} ({extent}, GRACE PERIOD {self._grace} MILLISECONDS) GROUP BY zone;"""
         expected = self._window_counts(kind, [(event.zone, event.time) for event in events])
-        return self._case(text, [topic], events, _sql(text), expected, _last_counts)
+        return self._case(text, [topic], events, sql_build(text), expected, _last_counts)
 
     def sql_latest(self) -> Case:
         """Find the last event of each zone, in windows or overall."""
@@ -183,7 +183,7 @@ class Generator:
             CREATE TABLE result {self._sink()} AS
             SELECT zone, AS_VALUE(zone) AS a, EARLIEST_BY_OFFSET(id) AS b, LATEST_BY_OFFSET(id) AS n
             FROM a {window} GROUP BY zone;"""
-        return self._case(text, [topic], events, _sql(text), batch.first_and_last(events, size), _last_counts)
+        return self._case(text, [topic], events, sql_build(text), batch.first_and_last(events, size), _last_counts)
 
     def sql_repartitioned_join(self) -> Case:
         """Join on the keys of topics that some other partitioner has written."""
@@ -191,7 +191,7 @@ class Generator:
         events = generate(self._random, topics, 0, self._records, self._start_ms)
         text = f"""{self._create("STREAM", "l", topics[0])} {self._create("TABLE", "r", topics[1])}
             CREATE STREAM result {self._sink()} AS SELECT l.k, l.id AS a, r.id AS b FROM l LEFT JOIN r ON l.k = r.k;"""
-        build = _sql(text, {JOIN_REPARTITION: "true"})
+        build = sql_build(text, {JOIN_REPARTITION: "true"})
         return self._case(text, topics, events, build, batch.table_pairs(*_sides(topics, events), "left"), _pairs)
 
     def sql_stream_join(self) -> Case:
@@ -206,7 +206,7 @@ class Generator:
             FROM l {"FULL OUTER" if kind == "outer" else kind} JOIN r
             WITHIN {self._size} MILLISECONDS GRACE PERIOD {self._grace} MILLISECONDS ON {left} = {right};"""
         expected = batch.stream_pairs(*_sides(topics, events), self._size, kind)
-        return self._case(text, topics, events, _sql(text), expected, _pairs)
+        return self._case(text, topics, events, sql_build(text), expected, _pairs)
 
     def sql_table_join(self) -> Case:
         kind = self._random.choice(("inner", "left"))
@@ -215,7 +215,9 @@ class Generator:
         text = f"""{self._create("STREAM", "l", topics[0])} {self._create("TABLE", "r", topics[1])}
             CREATE STREAM result {self._sink()} AS SELECT l.who, l.id AS a, r.id AS b
             FROM l {kind} JOIN r ON l.who = r.k;"""
-        return self._case(text, topics, events, _sql(text), batch.table_pairs(*_sides(topics, events), kind), _pairs)
+        return self._case(
+            text, topics, events, sql_build(text), batch.table_pairs(*_sides(topics, events), kind), _pairs
+        )
 
     def _case(
         self, detail: str, topics: list[Topic], events: list[Event], build: Callable[[App], None], *outcome: Any
@@ -281,7 +283,7 @@ KINDS = (
 )
 
 
-def _sql(text: str, properties: dict[str, str] | None = None) -> Callable[[App], None]:
+def sql_build(text: str, properties: dict[str, str] | None = None) -> Callable[[App], None]:
     def build(app: App) -> None:
         log = CommandLog()
         log.run(text, properties)

@@ -4,12 +4,14 @@ The task processes nothing at or above its watermark, from any input. So a strea
 are still on their way through a repartition topic, and a table waits for the older records of a repartitioned stream.
 The same holds for an input that another application writes, even if it is in order and needs no buffer.
 
-The times of an input that is read ahead count as lower by its lead, here and in the bounds.
+The times of an input that is read ahead count as lower by its lead, here and in the bounds. The lead does not reach
+past the records that existed before a lookup, because another writer may still forward older ones than those. So a
+watermark takes effect only when a later lookup has covered the records that were fetched for it.
 """
 
 from collections.abc import Mapping, Sequence
 from math import inf
-from typing import Final
+from typing import Final, NamedTuple
 
 from msgspec import Struct
 
@@ -35,6 +37,25 @@ class WatermarkBound(Struct, frozen=True, kw_only=True):
     """For each input topic, the offset below which all records existed before the lookup."""
 
 
+class _Limits(NamedTuple):
+    """What a bound allows."""
+
+    watermark: int
+    known_before: int
+    """1 ms past the highest order time of the records that the bound applies to."""
+
+
+class _Pending(NamedTuple):
+    """A watermark that waits for the inputs that are read ahead."""
+
+    watermark: int
+    needed: Mapping[str, int]
+    """For each of those inputs, the order time below which its records must be released first."""
+
+    def is_ready(self, before: Mapping[str, int]) -> bool:
+        return all(before[topic] >= time for topic, time in self.needed.items())
+
+
 class Watermark:
     """Holds back the records of a task's ordered inputs, and releases them into their queues."""
 
@@ -49,6 +70,8 @@ class Watermark:
         """The event time that the task has been allowed to reach."""
         self.bounds: Sequence[WatermarkBound] = ()
         self._queues = queues
+        self._in_effect = NO_TIME
+        self._pending: _Pending | None = None
 
     @property
     def is_upstream_idle(self) -> bool:
@@ -68,8 +91,9 @@ class Watermark:
         bounds = self.bounds
         if not self.waits:
             bounds = [WatermarkBound(time=inf, known_until=dict.fromkeys(self._queues, inf))]
-        allowed = list(map(self._times_of, bounds))
-        time = max((own for own, _ in allowed), default=NO_TIME)
+        limits = list(map(self._limits_of, bounds))
+        before = {topic: _release_time(limits, self._queues[topic].lead_ms) for topic in self.buffers}
+        time = self._take_effect(_release_time(limits, 0), before)
         if time > NO_TIME + 1:
             self.time = max(time - 1, self.time or -1)
         barrier = (time, -1, "") if self.has_unsorted_input else None
@@ -77,9 +101,7 @@ class Watermark:
             queue = self._queues[topic]
             if queue.size:
                 continue
-            # No lead reaches past the records that existed: another writer may still forward older ones than those.
-            before = max((min(own + queue.lead_ms, known) for own, known in allowed), default=NO_TIME)
-            if (records := buffer.release(before)) is None:
+            if (records := buffer.release(before[topic] if queue.lead_ms else time)) is None:
                 barrier = (time, -1, "")
             else:
                 queue.add(records)
@@ -89,11 +111,24 @@ class Watermark:
         for buffer in self.buffers.values():
             buffer.close()
 
-    def _times_of(self, bound: WatermarkBound) -> tuple[int, int]:
-        """Return the watermark that a bound allows, and the time 1 ms past the records that it applies to.
+    def _take_effect(self, watermark: int, before: Mapping[str, int]) -> int:
+        """Return the highest watermark whose inputs are read far enough ahead, if they are released ``before``."""
+        needed = {
+            topic: min(watermark + queue.lead_ms, buffer.latest_before(inf, queue.size) + 1)
+            for topic, buffer in self.buffers.items()
+            if (queue := self._queues[topic]).lead_ms and buffer.size
+        }
+        newest = _Pending(watermark, needed)
+        # An earlier one stays pending until it is ready, or none would be while a table keeps changing.
+        for pending in (self._pending, newest):
+            if pending is not None and pending.is_ready(before):
+                self._in_effect, self._pending = pending.watermark, None
+        if self._pending is None and self._in_effect < watermark:
+            self._pending = newest
+        return min(watermark, self._in_effect)
 
-        The watermark is the bound's time, but at most 1 ms past those records, less the leads of their inputs.
-        """
+    def _limits_of(self, bound: WatermarkBound) -> _Limits:
+        """The watermark is the bound's time, but at most 1 ms past the records that it applies to."""
         latest = known = NO_TIME
         for topic, queue in self._queues.items():
             end = bound.known_until.get(topic, 0)
@@ -105,4 +140,9 @@ class Watermark:
                 times = queue.timestamps_before(end)
             newest = max(times, default=NO_TIME)
             latest, known = max(latest, newest - queue.lead_ms), max(known, newest)
-        return int(min(bound.time, latest + 1)), known + 1
+        return _Limits(int(min(bound.time, latest + 1)), known + 1)
+
+
+def _release_time(limits: Sequence[_Limits], lead_ms: int) -> int:
+    """Return the order time below which the records of an input with this lead may be released."""
+    return max((min(limit.watermark + lead_ms, limit.known_before) for limit in limits), default=NO_TIME)

@@ -3,6 +3,7 @@ Covers: streams/event_time, streams/runtime/watermarks. `OTTLA_EVENT_TIME_CASES`
 
 from __future__ import annotations
 
+import json
 import os
 from random import Random
 from typing import Any
@@ -10,9 +11,11 @@ from typing import Any
 import pytest
 
 from harness import seeds
-from harness.event_time.cases import KINDS, Generator
-from harness.event_time.simulation import NAME, Simulation, set_small_limits
+from harness.event_time.cases import KINDS, Generator, sql_build
+from harness.event_time.inputs import Event
+from harness.event_time.simulation import NAME, OUTPUT, Simulation, set_small_limits
 from harness.sql_backlogs import choose_path
+from ottla.sql.properties import JOIN_REPARTITION
 from ottla.streams.event_time import ordering
 
 CASES = int(os.environ.get("OTTLA_EVENT_TIME_CASES", "110"))
@@ -61,3 +64,21 @@ async def test_each_kind_of_case_fails_in_the_order_of_arrival(kind: str, monkey
         if dict(actual) != dict(expected):
             return
     pytest.fail("the cases do not depend on the order of event time")
+
+
+@pytest.mark.parametrize("seed", seeds.several(40))
+async def test_an_event_finds_a_repartitioned_row_that_follows_a_newer_one(seed: int) -> None:
+    """Only the table's lead lets such a row precede its event."""
+    text = f"""CREATE STREAM l (k STRING KEY, id INT) WITH (KAFKA_TOPIC='a', VALUE_FORMAT='JSON');
+        CREATE TABLE r (k STRING PRIMARY KEY, id INT) WITH (KAFKA_TOPIC='b', VALUE_FORMAT='JSON');
+        CREATE STREAM result WITH (KAFKA_TOPIC='{OUTPUT}') AS
+        SELECT l.k, l.id AS a, r.id AS b FROM l LEFT JOIN r ON l.k = r.k;"""
+    events = [
+        Event(topic=topic, partition=0, id=number, owner=owner, zone="", time=time + number, written_at=0)
+        for number in range(20)
+        for topic, owner, time in (("b", "newer", 1000), ("b", f"k{number}", 100), ("a", f"k{number}", 150))
+    ]
+    builds = {NAME: sql_build(text, {JOIN_REPARTITION: "true"})}
+    simulation = Simulation(builds, {"a": 1, "b": 1, OUTPUT: 1}, events, Random(seed))
+    results = await simulation.run(history=len(events))
+    assert [json.loads(value or b"") for _, value in results] == [{"A": number, "B": number} for number in range(20)]
