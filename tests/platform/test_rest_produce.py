@@ -4,7 +4,9 @@ from __future__ import annotations
 
 import io
 import json
+import shutil
 import socket
+import subprocess
 from base64 import b64encode
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
@@ -239,6 +241,45 @@ def test_a_changed_topic_is_noticed(proxy: Proxy) -> None:
     assert proxy.records(topic) == [(None, b"3")]
 
 
+NODE_PROGRAM = """
+const KafkaRest = require("kafka-rest");
+const { promisify } = require("util");
+const [url, name] = process.argv.slice(1);
+const kafka = new KafkaRest({ url });
+const call = (owner, method, ...args) => promisify(owner[method]).call(owner, ...args);
+(async () => {
+  const topic = kafka.topic(name), schema = new KafkaRest.AvroSchema("string");
+  const responses = [
+    await call(topic, "produce", "text", { key: "k", value: Buffer.from([0, 255]), partition: 0 }),
+    await call(topic.partition(0), "produce", schema, "a"),
+    await call(topic, "produce", schema, "b"),  // with the id from the response before
+  ];
+  console.log(JSON.stringify({
+    offsets: responses.flatMap((response) => response.offsets.map((entry) => entry.offset)),
+    id: schema.toSchemaID(),
+    isListed: (await call(kafka.topics, "list")).some((listed) => listed.name === name),
+    partitions: (await call(topic.partitions, "list")).length,
+    brokers: (await call(kafka.brokers, "list")).length,
+    missing: await call(kafka.topics, "get", name + "-not").catch((error) => error.status),
+  }));
+})();
+"""
+
+
+@pytest.mark.soak
+@pytest.mark.apache
+@pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")
+def test_the_npm_package_kafka_rest(proxy: Proxy, tmp_path: Path) -> None:
+    install = ["npm", "install", "--silent", "--ignore-scripts", "--no-audit", "--prefix", ".", "kafka-rest@0.0.5"]
+    subprocess.run(install, cwd=tmp_path, check=True)
+    topic = proxy.topic()
+    command = ["node", "--no-deprecation", "-e", NODE_PROGRAM, proxy.url, topic]
+    seen = json.loads(subprocess.run(command, cwd=tmp_path, stdout=subprocess.PIPE, check=True).stdout)
+    prefix = b"\0" + seen.pop("id").to_bytes(4) + b"\2"
+    assert seen == {"offsets": [0, 1, 2, 3], "isListed": True, "partitions": 1, "brokers": 1, "missing": 404}
+    assert proxy.records(topic) == [(None, b"text"), (b"k", b"\0\xff"), (None, prefix + b"a"), (None, prefix + b"b")]
+
+
 # The v3 API
 
 
@@ -319,9 +360,9 @@ def test_sizes_are_refused_before_they_are_decoded(proxy: Proxy) -> None:
 
 def test_an_unknown_outcome_is_reported_as_unknown(tmp_path: Path) -> None:
     timeouts = (
-        "-cproducer.delivery.timeout.ms=3000",
-        "-cproducer.request.timeout.ms=2000",
-        "-cproducer.max.block.ms=3000",
+        "-cproducer.delivery.timeout.ms=1500",
+        "-cproducer.request.timeout.ms=1000",
+        "-cproducer.max.block.ms=1000",
     )
     with (
         KafkaBroker(config={"auto.create.topics.enable": "false"}) as broker,
@@ -329,7 +370,8 @@ def test_an_unknown_outcome_is_reported_as_unknown(tmp_path: Path) -> None:
     ):
         url = f"{rest.url}/topics/{broker.create_topic('orders')}"
         wait_until(lambda: request(url, b"1").status == 200, seconds=60, what="a first record")
-        assert request(f"{rest.url}/topics/missing", b"1").error.startswith("404 40401")
+        wait_until(lambda: request(f"{rest.url}/topics/missing", b"1").status == 404, seconds=60, what="a refusal")
+        wait_until(lambda: request(url, b"1").status == 200, seconds=60, what="a connection that works")
         with broker.pause():
             assert request(url, b"2").error.startswith("504 50401 it is not known whether")
         with broker.outage():

@@ -87,12 +87,13 @@ def test_acls_are_searched_and_deleted_and_apply_to_the_next_request(site: Site)
     url, acls = site.urls["rest"], f"{site.v3}/acls"
     site.admin.create_topic("shared.notes")
     assert site.root.ask(url, acls, acl("bob", "shared.", "WRITE")).status == 201
-    assert site.bob.ask(url, "/topics/shared.notes", {"a": 1}).status == 200
+    assert site.root.ask(site.urls["registry"], "/subjects/shared.notes-value/versions", SCHEMA).status == 200
+    assert site.bob.ask(url, "/topics/shared.notes", {"v": 1}).status == 200
     (found,) = site.root.ask(url, f"{acls}?resource_name=shared.").json["data"]
     assert found.items() >= acl("bob", "shared.", "WRITE").items()
     assert site.root.ask(url, f"{acls}?resource_name=shared.", method="DELETE").status == 400
     assert site.root.ask(url, found["metadata"]["self"].removeprefix(url), method="DELETE").json == {"data": [found]}
-    assert site.bob.ask(url, "/topics/shared.notes", {"a": 1}).status == 403
+    assert site.bob.ask(url, "/topics/shared.notes", {"v": 1}).status == 403
 
 
 def test_a_quota_throttles_its_user(site: Site) -> None:

@@ -24,6 +24,10 @@ class RequestBuffer:
         finally:
             lease.release(lease.size)
 
+    def share(self, user: str | None) -> int:
+        """Return the most that a user can hold."""
+        return self._limit if user is None else self._limit // 2
+
     def check(self, user: str | None, size: int) -> None:
         """Raise ``HttpError`` 429 unless a user may take ``size`` more bytes now."""
         free = self._limit - self.used - size
@@ -46,11 +50,13 @@ class Lease:
         self._user = user
 
     def check(self, size: int) -> None:
-        """Raise ``HttpError`` 429 if ``take`` would."""
+        """Raise ``HttpError`` if ``take`` would."""
+        if self.size + size > self._buffer.share(self._user):
+            raise HttpError(413, "the request needs more memory than request.buffer.bytes allows: send several")
         self._buffer.check(self._user, size)
 
     def take(self, size: int) -> None:
-        """Raises ``HttpError`` 429."""
+        """Raises ``HttpError`` 429, or 413 if no later attempt would fit."""
         self.check(size)
         self.size += size
         self._buffer.add(self._user, size)

@@ -4,11 +4,13 @@ Schemas go through ``formats``, so their rules run and their numbers stay exact.
 it is a version of the subject, and the subject's data contract binds it.
 """
 
+import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from time import monotonic
 from typing import Any, Final
 from urllib.parse import quote
+from weakref import WeakValueDictionary
 
 import msgspec
 from msgspec import Raw, Struct
@@ -28,6 +30,11 @@ SCHEMA_VALUE_BYTES_MAX: Final = 2 * 1024 * 1024
 FRESH_SECONDS: Final = 1.0
 """How long the registry is not asked again for a subject, whose latest version and rules can change."""
 ENCODERS_MAX: Final = 256
+
+
+def null() -> Raw:
+    """The ``default_factory`` of an embedded key or value. The OpenAPI description cannot show ``NULL`` as a default."""
+    return NULL
 
 
 class Encoder(Struct, frozen=True):
@@ -65,6 +72,9 @@ JSON: Final = Encoder(_compact)
 STRING: Final = Encoder(lambda content: _decode_text(content).encode())
 
 
+_Answer = Encoder | RegistryClientError | None
+
+
 class SchemaEncoders:
     """The encoders for the schemas of one registry, as one user may use them."""
 
@@ -73,7 +83,8 @@ class SchemaEncoders:
     ) -> None:
         self._registry = registry
         self._in_thread = in_thread
-        self._cached: dict[SchemaChoice, tuple[float, Encoder | None]] = {}
+        self._cached: dict[SchemaChoice, tuple[float, _Answer]] = {}
+        self._asking: WeakValueDictionary[SchemaChoice, asyncio.Lock] = WeakValueDictionary()
 
     async def of(self, choice: SchemaChoice) -> Encoder:
         """Return an encoder, and register a text. Raises ``HttpError`` and ``RegistryClientError``."""
@@ -84,13 +95,26 @@ class SchemaEncoders:
 
     async def find(self, choice: SchemaChoice) -> Encoder | None:
         """Do as ``of`` does, but return None for the latest version of a subject that has none."""
-        expires_at, encoder = self._cached.get(choice, (0.0, None))
-        if monotonic() >= expires_at:
-            encoder = await self._in_thread(partial(_encoder, self._registry(), choice))
-            now = monotonic()
-            self._cached = {key: entry for key, entry in self._cached.items() if entry[0] > now}
-            if len(self._cached) < ENCODERS_MAX:
-                self._cached[choice] = now + FRESH_SECONDS, encoder
+        # Concurrent requests share one answer, also that the registry is not available.
+        async with self._asking.setdefault(choice, asyncio.Lock()):
+            expires_at, answer = self._cached.get(choice, (0.0, None))
+            if monotonic() >= expires_at:
+                answer = await self._ask(choice)
+                now = monotonic()
+                self._cached = {key: entry for key, entry in self._cached.items() if entry[0] > now}
+                if len(self._cached) < ENCODERS_MAX:
+                    self._cached[choice] = now + FRESH_SECONDS, answer
+        if isinstance(answer, RegistryClientError):
+            raise answer.with_traceback(None)
+        return answer
+
+    async def _ask(self, choice: SchemaChoice) -> _Answer:
+        try:
+            encoder: Encoder | None = await self._in_thread(partial(_encoder, self._registry(), choice))
+        except RegistryClientError as error:
+            if error.retriable:
+                return error
+            raise
         return encoder
 
 

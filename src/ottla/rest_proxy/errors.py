@@ -86,7 +86,7 @@ def kafka_error(error: KafkaError) -> HttpError:
     if isinstance(error, AuthenticationError):
         return Code.NOT_AUTHENTICATED.error(message)
     if isinstance(error, AuthorizationError):
-        return Code.NOT_AUTHORIZED.error(message)
+        return Code.NOT_AUTHORIZED.error(f"not authorized: {message}")
     if isinstance(error, ConflictError):
         return Code.CONDITION_FAILED.error(message)
     if error.code is ErrorCode.UNKNOWN_TOPIC_OR_PARTITION:

@@ -83,7 +83,7 @@ def test_one_user_leaves_room_in_the_buffer_and_a_lease_returns_all() -> None:
         bob.take(25)
     with buffer.lease(None) as anyone:
         anyone.take(100)
-        with pytest.raises(HttpError):
+        with pytest.raises(HttpError, match="send several"):
             anyone.check(1)
     assert buffer.used == 0
 

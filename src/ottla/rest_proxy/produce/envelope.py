@@ -7,14 +7,14 @@ error of that record. The status is 200 only if all records are stored.
 from collections.abc import Sequence
 from typing import Annotated, Final, Literal
 
-from msgspec import Meta, Raw, Struct
+from msgspec import Meta, Raw, Struct, field
 from starlette.responses import Response
 
 from ottla.client import ProducerRecord
 from ottla.formats.framing import Part
 from ottla.formats.registry_client import topic_subject
 from ottla.rest_proxy.clients import Clients
-from ottla.rest_proxy.encoding import BINARY, JSON, NULL, Encoder, SchemaChoice
+from ottla.rest_proxy.encoding import BINARY, JSON, NULL, Encoder, SchemaChoice, null
 from ottla.rest_proxy.errors import Code
 from ottla.rest_proxy.media_types import V2, Format
 from ottla.rest_proxy.produce.sending import (
@@ -42,8 +42,8 @@ SchemaId = Annotated[int, Meta(ge=1, le=2**31 - 1)]
 class EnvelopeRecord(Struct, frozen=True, forbid_unknown_fields=True, gc=False):
     """A record to produce. A key or a value that is missing or ``null`` is null."""
 
-    key: Raw = NULL
-    value: Raw = NULL
+    key: Raw = field(default_factory=null)
+    value: Raw = field(default_factory=null)
     partition: PartitionNumber | None = None
     headers: list[RecordHeader] | None = None
     expected_offset: ExpectedOffset | None = None

@@ -13,7 +13,7 @@ from itertools import groupby
 from typing import Annotated, Final, Literal
 
 import msgspec
-from msgspec import Meta, Raw, Struct
+from msgspec import Meta, Raw, Struct, field
 from starlette.requests import ClientDisconnect
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
@@ -24,7 +24,7 @@ from ottla.formats.registry_client import topic_subject
 from ottla.rest_proxy import encoding
 from ottla.rest_proxy.buffer import Lease
 from ottla.rest_proxy.clients import Clients
-from ottla.rest_proxy.encoding import NULL, Encoder, SchemaChoice
+from ottla.rest_proxy.encoding import Encoder, SchemaChoice, null
 from ottla.rest_proxy.errors import Code, ErrorBody, http_errors
 from ottla.rest_proxy.produce.documents import ObjectSplitter
 from ottla.rest_proxy.produce.envelope import OBJECTS_MAX, SchemaId
@@ -43,6 +43,8 @@ from ottla.runtime.slicing import time_sliced
 from ottla.services.http import JSON, HttpError, json_response
 
 CHUNK_BYTES: Final = 64 * 1024
+RECORDS_MAX: Final = 1000
+"""Of a stream, that are in progress at once."""
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _MILLISECOND: Final = timedelta(milliseconds=1)
 _WITHOUT_SCHEMA: Final = {"BINARY": encoding.BINARY, "JSON": encoding.JSON, "STRING": encoding.STRING}
@@ -53,7 +55,7 @@ _TYPE_NAMES: Final = {kind: name for name, kind in _SCHEMA_TYPES.items()}
 class RecordData(Struct, frozen=True, kw_only=True, forbid_unknown_fields=True):
     """A key or a value. Without a ``type`` or a schema, it has the latest schema of its subject, or else is JSON."""
 
-    data: Raw = NULL
+    data: Raw = field(default_factory=null)
     type: Literal["BINARY", "JSON", "STRING", "AVRO", "PROTOBUF", "JSONSCHEMA"] | None = None
     subject: str | None = None
     subject_name_strategy: str | None = None
@@ -126,7 +128,7 @@ async def produce_records(call: Call, cluster_id: str, topic: str) -> Response:
         # Such a client may read no response before it has sent all.
         content = await call.content()
         if _is_one_document(content):
-            (report,) = await target.produce([content])
+            (report,) = await target.write([content])
             if isinstance(report, HttpError):
                 raise report
             return json_response(report)
@@ -162,11 +164,9 @@ async def _reports(
         try:
             lease.take(held)
             while (chunk := await _next_chunk(chunks, splitter, lease)) is not None:
-                documents, fault = _split(splitter, chunk)
-                yield _lines(await target.produce(documents))
+                for documents in _groups(splitter.feed(chunk)):
+                    yield _lines(await target.write(documents))
                 lease.release(lease.size - held - splitter.pending)
-                if fault is not None:
-                    raise HttpError(400, f"invalid request body: {fault}")
                 if splitter.pending > bytes_max:
                     raise HttpError(413, f"a record is larger than {bytes_max} bytes")
             if splitter.pending:
@@ -187,13 +187,19 @@ async def _next_chunk(chunks: AsyncIterator[bytes], splitter: ObjectSplitter, le
     return chunk
 
 
-def _split(splitter: ObjectSplitter, chunk: bytes) -> tuple[list[bytes], ValueError | None]:
-    documents: list[bytes] = []
+def _groups(documents: Iterator[bytes]) -> Iterator[list[bytes]]:
+    """Yield the records of a chunk in lists. Raises ``HttpError`` at malformed text, after those before it."""
+    group: list[bytes] = []
     try:
-        documents.extend(splitter.feed(chunk))
+        for document in documents:
+            group.append(document)
+            if len(group) == RECORDS_MAX:
+                yield group
+                group = []
     except ValueError as error:
-        return documents, error
-    return documents, None
+        yield group
+        raise HttpError(400, f"invalid request body: {error}") from None
+    yield group
 
 
 def _lines(reports: Sequence[DeliveryReport | HttpError]) -> bytes:
@@ -229,7 +235,7 @@ class _Target(Struct, frozen=True):
     cluster_id: str
     topic: str
 
-    async def produce(self, documents: Sequence[bytes]) -> list[DeliveryReport | HttpError]:
+    async def write(self, documents: Sequence[bytes]) -> list[DeliveryReport | HttpError]:
         """Return the report of each record."""
         entries: list[_Prepared | HttpError] = []
         async for document in time_sliced(documents):

@@ -117,7 +117,7 @@ def test_a_setting_for_services_that_do_not_run_is_reported(caplog: pytest.LogCa
 def test_sql_settings_are_checked_and_go_to_the_sql_server_only() -> None:
     given = {"ksql.streams.state.dir": "/state", "ksql.query.pull.table.scan.enabled": "false"}
     plan = embedded_services.plan_services({"sql": 0}, BrokerConfig.parse(given))
-    assert (plan.settings, plan.own_settings) == ({}, {"sql": given, "connect": {}})
+    assert (plan.settings, plan.own_settings) == ({}, {"sql": given, "connect": {}, "rest": {}})
     with pytest.raises(ValueError, match=r"did you mean ksql\.extension\.dir"):
         embedded_services.plan_services({"sql": 0}, BrokerConfig.parse({"ksql.extention.dir": "ext"}))
     with pytest.raises(ValueError, match="'sometimes' is not valid: it is neither true nor false"):
