@@ -15,8 +15,6 @@ from harness.services import serving
 from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 
-pytestmark = pytest.mark.apache
-
 
 @pytest.fixture(scope="module")
 def url(cluster: clusters.Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:

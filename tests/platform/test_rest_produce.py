@@ -91,7 +91,6 @@ def payment(data: bytes | None) -> Any:
 # Plain bodies
 
 
-@pytest.mark.apache
 def test_curl_creates_the_topic_and_stores_the_body_as_it_is(proxy: Proxy, unique: Callable[[str], str]) -> None:
     topic, body = unique("hook"), '{"a": 1, "exact": 0.10000000000000000001,\n "large": 123456789012345678901234567890}'
     answer = curl(f"{proxy.url}/topics/{topic}", "-d", body)
@@ -154,7 +153,19 @@ def test_a_plain_body_is_written_with_the_schemas_of_its_topic(proxy: Proxy) -> 
     assert payment(value) == {"amount": Decimal("12345678901234567890.12"), "note": "hi"}
 
 
-def test_conditional_appends(proxy: Proxy) -> None:
+@pytest.fixture
+def on_ottla(tmp_path: Path) -> Iterator[Proxy]:
+    """A proxy without a registry, for a broker that has key indexes."""
+    with (
+        KafkaBroker() as broker,
+        Admin(broker.bootstrap_servers) as admin,
+        serving("rest", broker.bootstrap_servers, tmp_path) as rest,
+    ):
+        yield Proxy(rest.url, "", broker.bootstrap_servers, admin, admin.describe_cluster().cluster_id)
+
+
+def test_conditional_appends(on_ottla: Proxy) -> None:
+    proxy = on_ottla
     topic = proxy.topic(ottla_key_index="true")
     url = f"{proxy.url}/topics/{topic}?key=k"
     assert b'etag: "0"' in curl(url, "-i", "-H", "If-None-Match: *", "-d", "first").body
@@ -171,7 +182,6 @@ def test_conditional_appends(proxy: Proxy) -> None:
     assert [value for _, value in proxy.records(topic)] == [b"first", b"second", b""]
 
 
-@pytest.mark.apache
 def test_a_condition_that_would_not_be_checked_is_refused(proxy: Proxy) -> None:
     topic = proxy.topic()
     assert curl(f"{proxy.url}/topics/{topic}?key=k", "-H", "If-None-Match: *", "-d", "x").status == 400
@@ -181,7 +191,6 @@ def test_a_condition_that_would_not_be_checked_is_refused(proxy: Proxy) -> None:
 # The v2 API
 
 
-@pytest.mark.apache
 def test_v2_binary_and_json(proxy: Proxy) -> None:
     topic = proxy.topic(2)
     answer = proxy.v2(topic, "binary", {"key": "aw==", "value": "AP8=", "partition": 1}, {"partition": 1})
@@ -219,7 +228,6 @@ def test_v2_with_a_schema(proxy: Proxy, embedded: str, schema: str, value: Any, 
     assert (proxy.records(topic), proxy.records(other)) == ([written], [written, (None, None)])
 
 
-@pytest.mark.apache
 def test_a_refused_record_fails_alone_and_shows_in_the_status(proxy: Proxy) -> None:
     topic = proxy.topic(cleanup_policy="compact", max_message_bytes="1000")
     good, keyless, large = {"key": "a", "value": 1}, {"value": 2}, {"key": "b", "value": seeds.noise(900).hex()}
@@ -267,7 +275,6 @@ const call = (owner, method, ...args) => promisify(owner[method]).call(owner, ..
 
 
 @pytest.mark.soak
-@pytest.mark.apache
 @pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")
 def test_the_npm_package_kafka_rest(proxy: Proxy, tmp_path: Path) -> None:
     install = ["npm", "install", "--silent", "--ignore-scripts", "--no-audit", "--prefix", ".", "kafka-rest@0.0.5"]
@@ -283,7 +290,6 @@ def test_the_npm_package_kafka_rest(proxy: Proxy, tmp_path: Path) -> None:
 # The v3 API
 
 
-@pytest.mark.apache
 def test_v3_one_record(proxy: Proxy) -> None:
     topic = proxy.topic(2)
     record = {
@@ -418,7 +424,6 @@ def random_requests(proxy: Proxy, topic: str, writer: int, seed: int) -> list[tu
     return outcomes
 
 
-@pytest.mark.apache
 @pytest.mark.parametrize("seed", seeds.several(2))
 def test_the_topic_has_exactly_what_was_acknowledged_in_the_order_of_each_key(proxy: Proxy, seed: int) -> None:
     topic = proxy.topic(3, cleanup_policy="compact", max_message_bytes="20000")

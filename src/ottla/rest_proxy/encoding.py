@@ -33,7 +33,7 @@ ENCODERS_MAX: Final = 256
 
 
 def null() -> Raw:
-    """The ``default_factory`` of an embedded key or value. The OpenAPI description cannot show ``NULL`` as a default."""
+    """The ``default_factory`` of an embedded key or value, because JSON Schema cannot show ``NULL`` as a default."""
     return NULL
 
 
