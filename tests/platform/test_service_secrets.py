@@ -328,6 +328,7 @@ def test_no_response_has_a_secret(platform: Platform) -> None:
         "subject": ["orders-value"],
         "group": ["connect-cluster"],
         "plugin": ["FileStreamSink"],
+        "cluster_id": [platform.admin.ask(platform.urls["rest"], "/v3/clusters").json["data"][0]["cluster_id"]],
     }
     routes = {service: routes_of(service, platform.urls["bootstrap"]) for service in SERVICES}
     targets = {

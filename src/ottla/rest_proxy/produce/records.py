@@ -41,6 +41,7 @@ from ottla.rest_proxy.routes.endpoint import BODY_SECONDS, Call, decode
 from ottla.rest_proxy.settings import BODY_BYTES
 from ottla.runtime.slicing import time_sliced
 from ottla.services.http import JSON, HttpError, json_response
+from ottla.services.streaming import write
 
 CHUNK_BYTES: Final = 64 * 1024
 RECORDS_MAX: Final = 1000
@@ -222,8 +223,7 @@ class _ReportStream(Response):
             lines: bytes | None = self._first
             with suppress(ClientDisconnect, TimeoutError):
                 while lines is not None:
-                    async with asyncio.timeout(BODY_SECONDS):
-                        await send({"type": "http.response.body", "body": lines, "more_body": True})
+                    await write(scope, send, lines)
                     lines = await anext(self._others, None)
                 await send({"type": "http.response.body", "body": b""})
 
