@@ -142,13 +142,16 @@ class UserTables:
 
     def restore(self) -> None:
         """After a write, also a failed one, give the converted columns their decimals if those hold all values."""
-        with suppress(duckdb.InterruptException):  # The next call continues.
-            while self._converted:
-                table, column = self._converted[-1]
-                fraction = table.fractions[column]
-                with suppress(duckdb.OutOfMemoryException):  # The doubles hold the values too.
-                    self._change_type(table, column, fraction.with_doubles, fraction.exact)
-                self._converted.pop()
+        while self._converted:
+            table, column = self._converted[-1]
+            fraction = table.fractions[column]
+            try:
+                self._change_type(table, column, fraction.with_doubles, fraction.exact)
+            except duckdb.InterruptException:
+                return  # The next call continues.
+            except (duckdb.CatalogException, duckdb.OutOfMemoryException):
+                pass  # The table is gone, or keeps the doubles, which have the same values.
+            self._converted.pop()
 
     def _change_type(self, table: UserTable, column: str, old: str, new: str) -> bool:
         """Change a column to the other one of its types. Return False, and keep it, if that would change a value."""
