@@ -15,8 +15,10 @@ from confluent_kafka.schema_registry.avro import AvroSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 
 from harness import clusters, names, seeds
+from harness.credentials import Authority
 from harness.npm import package_directory
 from harness.processes import end, wait_until
+from harness.rest_proxy import curl
 from harness.rest_readers import Instance, Reader, partitions, reply_of, take, write
 from harness.services import Service, serving
 from ottla.client import TopicPartition
@@ -250,7 +252,7 @@ def test_the_last_response_is_not_committed_when_an_instance_expires_or_the_prox
     cluster: Any, new_topic: NewTopic, admin: Admin, tmp_path: Any
 ) -> None:
     expiring, stopping = new_topic(b"a", b"b", b"c"), new_topic(b"a", b"b", b"c")
-    options = ("-c", "consumer.instance.timeout.ms=3000", "-c", "consumer.instances.max=1")
+    options = ("-c", "consumer.instance.timeout.ms=5000", "-c", "consumer.instances.max=1")
     with serving("rest", cluster.bootstrap, tmp_path, *options) as service:
         rest = Reader(service.url)
         instance = rest.instance(expiring).assign(expiring, 0)
@@ -262,6 +264,22 @@ def test_the_last_response_is_not_committed_when_an_instance_expires_or_the_prox
         assert offsets(rest.instance(stopping).assign(stopping, 0).records(2, "max_bytes=1")) == [0, 1]
         assert end(service.process) == 0
     assert (committed(admin, expiring), committed(admin, stopping)) == (1, 1)
+
+
+def test_over_https_and_http2(cluster: Any, new_topic: NewTopic, tmp_path: Any) -> None:
+    topic, authority = new_topic(b"a", b"b"), Authority(tmp_path)
+    stores = {name: value for name, value in authority.stores().items() if "keystore" in name}
+    options = [part for name, value in stores.items() for part in ("-c", f"ottla.services.{name}={value}")]
+    with serving("rest", cluster.bootstrap, tmp_path, *options) as service:
+
+        def ask(url: str, body: Any = None) -> Any:
+            sent = () if body is None else ("-d", json.dumps(body))
+            return curl(url, "--http2", "--cacert", authority.file("ca.pem"), *sent)
+
+        base = ask(f"{service.url}/consumers/{topic}", {"auto.offset.reset": "earliest"}).json["base_uri"]
+        assert base.startswith("https://")
+        assert ask(f"{base}/assignments", partitions(topic, 0)).status == 204
+        assert [offsets(ask(f"{base}/records?max_bytes=1&timeout=60000").json) for _ in range(2)] == [[0], [1]]
 
 
 def test_a_rebalance_loses_no_record_that_was_fetched_ahead(rest: Reader, new_topic: NewTopic, cluster: Any) -> None:

@@ -173,6 +173,8 @@ def test_what_is_read_over_dropped_connections_equals_what_was_committed(
 def test_a_browser_resumes_after_restarts_of_the_proxy_and_the_broker(cluster_kind: str, tmp_path: Path) -> None:
     from harness.browser import WAIT_MS, chromium
 
+    if cluster_kind != "ottla":
+        pytest.skip("restarts of Apache Kafka take too long")
     node = clusters.make_node(cluster_kind, tmp_path / "data")
     node.start()
     service = Service("rest", node.bootstrap, tmp_path, port=free_port())

@@ -201,8 +201,8 @@ class ConsumerInstance(RebalanceListener):
         async with self._consumer() as consumer:
             try:
                 records = await consumer.get_many(seconds=seconds)
-            except KafkaError as error:
-                if error.code not in _FIXED_BY_SEEKING:
+            except (KafkaError, ConnectionError) as error:
+                if not (isinstance(error, KafkaError) and error.code in _FIXED_BY_SEEKING):
                     # It may have left its group for good. The next one has the user's present password and ACLs.
                     await self._close_consumer()
                 raise

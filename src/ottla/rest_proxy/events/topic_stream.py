@@ -49,7 +49,7 @@ class TopicStream:
         """Those that are assigned."""
 
     async def chunks(self, start: Start) -> AsyncGenerator[bytes, None]:
-        """Yield whole events. Raises ``KafkaError`` and ``HttpError`` only instead of the first chunk."""
+        """Yield whole events. After the first chunk, an error of the cluster is the last event."""
         async with self._consumer:
             self._cursor = start if isinstance(start, Cursor) else await self._cursor_at(start)
             yield await self._follow_topic() + self._position()
@@ -63,9 +63,12 @@ class TopicStream:
                     if monotonic() >= position_at:
                         position_at = monotonic() + POSITION_SECONDS
                         yield self._position()
-            except (KafkaError, HttpError) as failure:
-                error = kafka_error(failure) if isinstance(failure, KafkaError) else failure
-                yield event(ErrorBody(error.code or error.status, error.message), name="unavailable")
+            except KafkaError as error:
+                yield _unavailable(kafka_error(error))
+            except ConnectionError as error:
+                yield _unavailable(HttpError(503, f"the cluster is not reachable: {error}"))
+            except HttpError as error:
+                yield _unavailable(error)
 
     async def _cursor_at(self, place: Literal["earliest", "latest"]) -> Cursor:
         topic_id, partitions = await self._describe()
@@ -145,3 +148,7 @@ class TopicStream:
 
     def _is_same_topic(self) -> bool:
         return topic_id_of(self._consumer, self._topic) == self._cursor.topic_id
+
+
+def _unavailable(error: HttpError) -> bytes:
+    return event(ErrorBody(error.code or error.status, error.message), name="unavailable")
