@@ -320,6 +320,7 @@ def test_what_is_read_over_dropped_connections_equals_what_was_written(
             dropped.sock.recv(rng.choice((1, 300, 100_000)))
             dropped.close()
         for record in reply_of(rest.send("GET", path, None, headers)).ok:
+            assert record["offset"] == len(read[record["partition"]])
             read[record["partition"]].append(b64decode(record["value"]))
         if sum(map(len, read.values())) >= 180:
             break
