@@ -19,6 +19,7 @@ from ottla.operations.changes.losses import preview_losses
 from ottla.operations.changes.partitions import preview_new_partitions
 from ottla.operations.configs import alter_config, configured
 from ottla.operations.errors import OperationError, raise_first
+from ottla.operations.findings import shown_names
 
 VISIBILITY_BACKOFF_SECONDS: Final = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0, 2.0)
 
@@ -42,6 +43,9 @@ class Brokers:
     async def export(self, findings: Findings) -> Manifest:
         await self._list_topics()
         topics = await self._topics(name for name in self._metadata if not difference.is_internal(name))
+        # Their names are only a convention, so one of them may be an ordinary topic.
+        if state := [name for name in self._metadata if name[0] != "_" and name.endswith(difference.APPLICATION_STATE)]:
+            findings.warnings.append(f"left out as the state of streams applications: {shown_names(state)}")
         for name, topic in topics.items():
             config = {key: value for key, value in topic.config.items() if key not in difference.THROTTLES}
             topics[name] = replace(topic, config=config)

@@ -4,6 +4,7 @@ A declared resource has exactly the declared settings, so one that is removed fr
 not declared stays, unless the manifest owns its name.
 """
 
+import re
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from typing import Final
@@ -29,7 +30,14 @@ SET_BY_WORKERS: Final = (
     "errors.deadletterqueue.",
 )
 """The members of a share group give it these settings. A reset would change what running workers rely on."""
-_APPLICATION_STATE: Final = ("-changelog", "-repartition", "-subscription-registration-topic", "-response-topic")
+APPLICATION_STATE: Final = (
+    "-changelog",
+    "-repartition",
+    "-subscription-registration-topic",
+    "-subscription-response-topic",
+)
+"""The endings of the topics in which a streams application keeps its state."""
+_NAMES_TOPICS: Final = re.compile(r"(^|\.)topics?(\.name)?$")
 
 Types = Mapping[str, str]
 """The type of each setting, as DescribeConfigs names it."""
@@ -51,7 +59,7 @@ def is_internal(topic: str) -> bool:
     """Return True for a topic that a broker, a service or a streams application keeps for itself."""
     if holds_platform_state(topic) or is_state_topic(topic) or is_unannounced(topic):
         return True
-    return topic.startswith(("__", "_confluent")) or topic.endswith((*_APPLICATION_STATE, "ksql_processing_log"))
+    return topic.startswith(("__", "_confluent")) or topic.endswith((*APPLICATION_STATE, "ksql_processing_log"))
 
 
 def topic_changes(
@@ -177,9 +185,8 @@ def is_sink(config: Settings) -> bool:
 
 
 def named_topics(config: Settings) -> set[str]:
-    """Return the topics that a connector's configuration names."""
-    keys = ("topics", "topic", "kafka.topic", "errors.deadletterqueue.topic.name", "offsets.storage.topic")
-    return {name.strip() for key in keys for name in config.get(key, "").split(",")} - {""}
+    """Return the topics that a connector's configuration names, such as those of its input and its dead letters."""
+    return {name.strip() for key in filter(_NAMES_TOPICS.search, config) for name in config[key].split(",")}
 
 
 def shown_settings(config: Settings, passwords: Collection[str]) -> dict[str, str]:

@@ -72,8 +72,9 @@ def test_other_replicas_are_a_problem() -> None:
 
 def test_internal_topics_are_never_owned() -> None:
     internal = ["_schemas", "connect-offsets", "app-counts-changelog", "wallets-ottla-snapshots", "_ottla_losses"]
+    others = ["used", "old", "price-response-topic"]
     everything = Manifest(owns={"topics": ("*",)})
-    assert difference.unwanted_topics(everything, [*internal, "used", "old"], in_use=["used"]) == ["old"]
+    assert difference.unwanted_topics(everything, [*internal, *others], in_use=["used"]) == others[1:]
 
 
 def test_a_worker_that_returns_secrets_shows_a_change_but_not_the_secret() -> None:
