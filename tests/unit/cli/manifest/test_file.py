@@ -65,6 +65,7 @@ ERRORS = [
     ("yaml", "topics: !!set {a}", "tags are not supported"),
     ("yaml", "topics: &a {b: *a}", "an alias refers to itself"),
     ("yaml", "topics: {}\n---\ngroups: {}", "expected a single document"),
+    ("yaml", "topics:\n  a:\n    partitions:\xa02", "Line 3 has a no-break space"),
     ("json", "{}", "the name of a manifest ends with"),
 ]
 

@@ -39,6 +39,8 @@ if TYPE_CHECKING:
 
 INT_MAX: Final = 2**31 - 1
 SHORT_MAX: Final = 2**15 - 1
+NO_BREAK_SPACE: Final = "\xa0"
+"""Text that is copied from a web page often has it."""
 _PARSERS: Final = {".toml": parse_toml, ".yaml": parse_yaml, ".yml": parse_yaml}
 _SCHEMA_KEYS: Final = ("file", "schema", "type", "references", "metadata", "rules", "version")
 _SCHEMA_TYPES: Final = ("AVRO", "JSON", "PROTOBUF")
@@ -57,7 +59,16 @@ def read_manifest(path: Path) -> Manifest:
         text = _read_text(path)
     except ValueError as error:
         raise ManifestError(str(error)) from None
-    root = parse(text, str(path))
+    try:
+        return _manifest(parse(text, str(path)), path.parent)
+    except ManifestError as error:
+        if NO_BREAK_SPACE not in text:
+            raise
+        line = text.count("\n", 0, text.index(NO_BREAK_SPACE)) + 1
+        raise ManifestError(f"{error}. Line {line} has a no-break space, which does not count as a space") from None
+
+
+def _manifest(root: Value, directory: Path) -> Manifest:
     parts = root.table((*SECTIONS, "owns"))
 
     def part(name: str) -> Value:
@@ -67,11 +78,11 @@ def read_manifest(path: Path) -> Manifest:
     return Manifest(
         topics={name: _topic(name, value) for name, value in part("topics").table().items()},
         groups={name: _group(value) for name, value in part("groups").table().items()},
-        schemas=_subjects(part("schemas"), path.parent),
+        schemas=_subjects(part("schemas"), directory),
         acls=tuple(dict.fromkeys(acl for value in part("acls").items() for acl in _acls(value))),
         quotas=_quotas(part("quotas")),
-        connectors={name: _connector(name, value, path.parent) for name, value in part("connectors").table().items()},
-        sql=_statements(part("sql"), path.parent),
+        connectors={name: _connector(name, value, directory) for name, value in part("connectors").table().items()},
+        sql=_statements(part("sql"), directory),
         owns={section: tuple(owns[section].texts()) for section in SECTIONS if section in owns},
     )
 
