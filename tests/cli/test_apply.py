@@ -84,9 +84,9 @@ class Commands:
             lambda: "CATCHING_UP" not in str(self.sql("SHOW QUERIES;")), seconds=120, what="the switch", pause=0.2
         )
 
-    def produce(self, topic: str, value: bytes = b'{"n": 1}') -> None:
+    def produce(self, topic: str, value: bytes = b'{"n": 1}', key: bytes = b"k") -> None:
         with Producer(self.node.bootstrap) as producer:
-            producer.send(topic, value, key=b"k")
+            producer.send(topic, value, key=key)
 
     def topics(self) -> set[str]:
         with Admin(self.node.bootstrap) as admin:
@@ -320,6 +320,9 @@ def test_an_export_has_what_later_statements_have_changed(commands: Commands) ->
         "ALTER STREAM a ADD COLUMN n INT; SET 'commit.interval.ms'='500'; INSERT INTO b SELECT k, n FROM a;"
     )
     commands("topic", "add-partitions", "b", "--to", "2")
+    commands("topic", "create", "captured")
+    commands.produce("captured", b'{"op": "c", "before": null, "after": {"id": 1, "n": 2}}', key=b'{"id": 1}')
+    commands.sql("CREATE TABLE captured WITH (KAFKA_TOPIC='captured', ENVELOPE='DEBEZIUM');")
     exported = commands.export()
     text = exported.read_text()
     assert "SET 'commit.interval.ms'='500';" in text

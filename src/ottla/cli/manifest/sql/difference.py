@@ -61,6 +61,10 @@ def exported_statements(server: Server, topics: Mapping[str, Topic], findings: F
         node = statement.node
         if isinstance(node, nodes.CreateSource | nodes.CreateAs):
             node = without_options(node, _contradicted_options(node, topics.get(str(statement.topic))))
+            if isinstance(node, nodes.CreateSource) and "ENVELOPE" in node.options:
+                node = replace(node, columns=statement.columns)  # An empty topic has no records to infer them from.
+            if any(option.endswith("_SCHEMA_ID") for option in node.options):
+                findings.warnings.append(f"{node.name} names a schema by its id, which differs in another registry")
             if statement.topic != statement.stated_topic:
                 node = replace(node, options=node.options | {"KAFKA_TOPIC": statement.topic})
             exported.append(statement if node == statement.node else statement.rewritten(node))

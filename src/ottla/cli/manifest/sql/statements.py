@@ -140,13 +140,19 @@ def in_dependency_order(statements: Sequence[Statement]) -> list[Statement]:
 def is_same(declared: Statement, live: Statement) -> bool:
     """Return True if a server's statement defines what the declared one does.
 
-    The declared one may name the topic to which a recomputation has moved it. It may also leave out how the topic
-    was created.
+    The declared one may name the columns that the server has inferred, and the topic to which a recomputation has
+    moved it. It may also leave out how the topic was created.
     """
     wanted, present = declared.node, live.node
     if isinstance(wanted, nodes.CreateType | nodes.InsertSelect) or type(wanted) is not type(present):
         return fingerprint(wanted) == fingerprint(present)
     assert isinstance(present, nodes.CreateSource | nodes.CreateAs)
+    if (
+        isinstance(wanted, nodes.CreateSource)
+        and isinstance(present, nodes.CreateSource)
+        and wanted.columns == live.columns
+    ):
+        present = replace(present, columns=live.columns)
     names_topic = "KAFKA_TOPIC" in wanted.options or "KAFKA_TOPIC" in present.options
     if names_topic and declared.stated_topic not in (live.topic, live.stated_topic):
         return False
