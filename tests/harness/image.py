@@ -83,6 +83,9 @@ class ImageContainer:
         for path, volume in volumes.items():
             if not volume.exists():
                 _output(["cp", "--archive", f"{self.root}{path}", str(volume)])
+            if path in image.config["Volumes"]:
+                # Otherwise each run would mount, at random, either this volume or buildah's own for the VOLUME.
+                image.call("config", "--volume", f"{path}-", name)
         mounts = (f"--volume={volume}:{path}" for path, volume in volumes.items())
         self._run = [*image.in_network, *image.buildah, "run", *mounts, name, "--"]
         self._process: subprocess.Popen[bytes]
