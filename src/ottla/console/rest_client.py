@@ -31,7 +31,9 @@ class RestClient:
         self._threads = threads
         self._streams = 0
         # Any request of a session lets its streams continue with the current token.
-        self._send_token = None if endpoint.current_headers is None else partial(self.request, "GET", "/info")
+        # A stream can outlast ``threads``.
+        send_token = partial(asyncio.to_thread, self._http.request, "GET", "/info")
+        self._send_token = None if endpoint.current_headers is None else send_token
 
     async def request(self, method: str, path: str, body: bytes | None = None) -> bytes:
         """Return the JSON of a successful response; ``null`` if it has no body."""

@@ -41,13 +41,9 @@ class Console:
             from ottla.console.sso.routes import SingleSignOn  # noqa: PLC0415 - imports an extra
 
             assert authenticator is not None
-            assert self._users is not None
+            has_passwords = BASIC in settings.security.methods
             sso = SingleSignOn(
-                settings.single_sign_on,
-                authenticator,
-                self._backends.admin,
-                has_passwords=BASIC in settings.security.methods,
-                on_session_end=self._users.forget,
+                settings.single_sign_on, authenticator, self._backends.admin, has_passwords=has_passwords
             )
             # The page begins the login. Its files are the same for every cluster.
             authentication, pages = sso.authentication, [*assets.routes(public), *sso.routes]

@@ -7,7 +7,6 @@ from typing import Any, Final
 
 from ottla.client import AuthenticationError
 from ottla.runtime.supervisor import Supervisor
-from ottla.services.http_errors import HttpError
 
 RESEND_SECONDS: Final = 5.0
 
@@ -34,7 +33,7 @@ async def resending(send: Callable[[], Awaitable[object]] | None) -> AsyncIterat
         while send is not None:
             await asyncio.sleep(RESEND_SECONDS)
             # The receiver ends its work by itself if its token expires.
-            with suppress(AuthenticationError, ConnectionError, HttpError):
+            with suppress(AuthenticationError, ConnectionError):
                 await send()
 
     supervisor = Supervisor()

@@ -58,7 +58,8 @@ def kafka_refusal(token: str, broker: Mapping[str, str], now_ms: int) -> str:
     try:
         rules.identity_of(claims, now_ms)
     except AuthenticationFailed as error:
-        return f"{refused}: {error.cause}. Compare the provider's settings with the brokers' sasl.oauthbearer.*"
+        cause = error.cause.removeprefix("the token is not valid: ")
+        return f"{refused}: {cause}. Compare the provider's settings with the brokers' sasl.oauthbearer.*"
     issuer, audience = quoted(str(claims.get("iss"))), quoted(str(claims.get("aud")))
     return (
         f"{refused}, with the issuer {issuer} and the audience {audience}. The broker's log has the reason; check its "

@@ -62,13 +62,7 @@ class SingleSignOn:
     """The single sign-on of one console. ``admin`` has the console's own credentials."""
 
     def __init__(
-        self,
-        settings: SsoSettings,
-        authenticator: Authenticator,
-        admin: Admin,
-        *,
-        has_passwords: bool,
-        on_session_end: Callable[[str], None],
+        self, settings: SsoSettings, authenticator: Authenticator, admin: Admin, *, has_passwords: bool
     ) -> None:
         self._settings = settings
         self._authenticator = authenticator
@@ -76,7 +70,7 @@ class SingleSignOn:
         self._provider = Provider(settings)
         self._provider_calls = asyncio.Semaphore(PROVIDER_CALLS_MAX)
         self._logins = PendingLogins(secrets.token_bytes(32))
-        self._sessions = Sessions(on_session_end)
+        self._sessions = Sessions()
         self._cookie = SessionCookie(settings.redirect_uri)
         self.authentication = SessionAuthentication(
             authenticator, self._sessions, self._cookie, has_passwords=has_passwords

@@ -113,10 +113,8 @@ class Session:
 class Sessions:
     """The sessions of one console, by a digest of the browser's credentials. Use it on one event loop."""
 
-    def __init__(self, on_removal: Callable[[str], None]) -> None:
-        """``on_removal`` gets the key of each session that is removed."""
+    def __init__(self) -> None:
         self._by_key: dict[str, Session] = {}
-        self._on_removal = on_removal
 
     def add(self, key: str, session: Session) -> None:
         """At the limit, the least recent session of the users that would have the most ends."""
@@ -138,6 +136,6 @@ class Sessions:
         return session
 
     def remove(self, key: str) -> None:
+        """End a session. Its clients get no further token, and are stopped later like any that are idle."""
         if (session := self._by_key.pop(key, None)) is not None:
             session.end()
-            self._on_removal(key)

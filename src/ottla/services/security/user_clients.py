@@ -63,11 +63,6 @@ class UserClients(Generic[ClientsT]):
             session.used_at = monotonic()
             return session.clients
 
-    def forget(self, key: str) -> None:
-        """Stop the clients for a ``Caller.key`` whose credentials have ended."""
-        if key in self._by_key:
-            self._drop(key)
-
     async def stop(self) -> None:
         for key in list(self._by_key):
             self._drop(key)

@@ -16,6 +16,7 @@ import pytest
 from harness.http_stub import Reply, Request, Stub, http_stub
 from harness.secured_nodes import BOB, SASL, running
 from ottla.cli.launch.services_process import open_socket, url_of
+from ottla.client import AuthenticationError
 from ottla.console import tokens
 from ottla.console.service import Console, write_error
 from ottla.console.sso import sessions
@@ -237,6 +238,10 @@ async def test_the_same_clients_use_each_refreshed_token(
             # A new login would not help, and a prompt for a password would mislead.
             services.default = Reply(401, {"message": "no tokens here"})
             assert "www-authenticate" not in (await page.ask("GET", "connect/connectors")).headers
+
+            await page.ask("DELETE", "session")
+            with pytest.raises(AuthenticationError, match="the session has ended"):
+                await started.clients.connect.request("GET", "/connectors")
 
 
 async def test_a_session_ends_if_a_refreshed_token_is_of_another_user(

@@ -93,18 +93,17 @@ def test_a_refresh_token_is_used_once_and_a_slow_refresh_delays_no_valid_token(w
 
 def test_a_user_with_many_sessions_loses_only_its_own(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(sessions, "SESSIONS_MAX", 4)
-    removed: list[str] = []
-    store, made = Sessions(removed.append), {}
+    store, made = Sessions(), {}
     for key in ("bob", "ann1", "ann2", "ann3", "ann4", "ann5"):
         world.now += 1
         store.find("ann1")
         made[key] = world.session(user=key[:3])
         store.add(key, made[key])
-    assert removed == [key for key, session in made.items() if session.has_ended] == ["ann2", "ann3"]
+    assert [key for key, session in made.items() if session.has_ended] == ["ann2", "ann3"]
     world.now = 2000
     assert store.find("bob") is None
     store.add("eve", world.session())
-    assert sorted(removed) == sorted(made)
+    assert list(store._by_key) == ["eve"]
 
 
 def test_a_login_is_found_only_for_its_browser_and_console_and_in_time() -> None:
