@@ -144,6 +144,8 @@ def embedded(directory: Path, rng: Random) -> Iterator[Platform]:
             "ksql.schema.registry.bearer.auth.issuer.endpoint.url": issuer.url,
             "ksql.schema.registry.bearer.auth.client.id": "services",
             "ksql.schema.registry.bearer.auth.client.secret": client_secret,
+            "ottla.console.oidc.issuer.url": issuer.url,
+            "ottla.console.oidc.client.id": "console",
             **{f"connect.{key}": value for key, value in worker_secrets(rng).items()},
             "authorizer.class.name": STANDARD_AUTHORIZER,
             "super.users": "User:admin;User:services",
