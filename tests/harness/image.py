@@ -38,7 +38,7 @@ class Image:
         (directory / "tmp").mkdir(exist_ok=True)
         self.buildah = ["env", f"TMPDIR={directory / 'tmp'}", "BUILDAH_ISOLATION=chroot", "buildah", *map(str, storage)]
         full, slim = re.findall(r"^FROM (\S+)", (REPOSITORY / "Dockerfile").read_text(), re.MULTILINE)
-        if f"localhost/{full}" not in self.call("images", "--format", "{{.Name}}:{{.Tag}}").split():
+        if f"/{full}" not in self.call("images", "--format", "{{.Name}}:{{.Tag}}"):
             self._make_bases(full, slim)
         if f"localhost/{NAME}" not in self.call("images", "--format", "{{.Name}}").split():
             self.call("build", "--pull-never", "--format", "docker", "--tag", NAME, REPOSITORY)
