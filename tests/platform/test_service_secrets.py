@@ -333,12 +333,12 @@ def test_no_response_has_a_secret(platform: Platform) -> None:
         "cluster_id": [platform.admin.ask(platform.urls["rest"], "/v3/clusters").json["data"][0]["cluster_id"]],
     }
     routes = {service: routes_of(service, platform.urls["bootstrap"]) for service in SERVICES}
+    # An event stream would wait for a new record.
+    routes["rest"] = [(method, path) for method, path in routes["rest"] if not path.endswith("/events")]
     targets = {
         service: [target for method, path in table if method == "GET" for target in filled(path, values)]
         for service, table in routes.items()
     }
-    # An event stream would wait for a new record.
-    targets["rest"] = [path for path in targets["rest"] if not path.endswith("/events")]
     targets["connect"].append("/connectors?expand=info&expand=status")
     targets["console"] = [re.sub("/records$", "/records?limit=200", path) for path in targets["console"]]
     targets["console"] += [f"/api/v1/connect{path}" for path in targets["connect"] if "refused" in path or "?" in path]
