@@ -175,3 +175,12 @@ SELECT id, key, (SELECT type FROM json_each(d)) FROM (VALUES (7, 'x', '{"a":1}':
 SELECT id, key FROM sales, json_each('{"a":1}') ORDER BY id
 SELECT jsonb_agg(DISTINCT x), json_agg(DISTINCT x ORDER BY x DESC), jsonb_agg(DISTINCT x::text) FILTER (WHERE x > 9) FROM (VALUES (10), (9), (10), (NULL)) t(x)
 SELECT jsonb_agg(DISTINCT x ORDER BY x DESC), array_agg(DISTINCT x + 1 ORDER BY x + 1), '{"a": 1.50}'::jsonb ->> 'a', '[-0.0, 1e1]'::jsonb #>> '{1}' FROM (VALUES (10), (9), (10)) t(x)
+-- Shared columns in subqueries and in ON
+SELECT (SELECT a / 2), (SELECT a) AS b, (SELECT (SELECT a / 2 FROM (SELECT 1 q) w)), (SELECT 3 a ORDER BY a) AS c, (SELECT a) / 2, (SELECT b / 2 FROM (SELECT a + 2 b) z) FROM (SELECT 1 a) x JOIN (SELECT 1.0 a) y USING (a)
+SELECT 1 FROM (SELECT 1 a) x NATURAL JOIN (SELECT 1.0 a) y WHERE EXISTS (SELECT 1 FROM (SELECT 0.5 h) z WHERE h = a / 2)
+SELECT h, g, l.a / 2 FROM (SELECT 1 a) x JOIN (SELECT 1.0 a) y USING (a) JOIN (SELECT 0.5 h) z ON h = a / 2, LATERAL (SELECT a / 2 g, a) l
+SELECT count(*), max((WITH c AS (SELECT 3 small) SELECT small / 2 FROM c)) FROM sales JOIN (SELECT small::float FROM sales) s USING (small) WHERE small IN (SELECT small / 2 FROM sales)
+-- Filters of windows, and large powers
+SELECT stddev(x) FILTER (WHERE x > 1) OVER w, sum(x) FILTER (WHERE x > 1) OVER w, avg(x) FILTER (WHERE x > 1) OVER w FROM (VALUES (1), (2), (7)) t(x) WINDOW w AS (ORDER BY x) ORDER BY x
+SELECT power(2::numeric, 53)::bigint, (2.0 ^ 63 - 1)::bigint
+SELECT (power(100000.5, 3) * power(100000.5, 3))::float

@@ -113,6 +113,12 @@ async def test_a_prepared_statement_notices_new_columns(served, ottla_bootstrap,
         assert await connection.fetchval(query) == Decimal("2.5")
 
 
+async def test_asyncpg_gets_the_described_numeric_if_the_query_needs_doubles(served):
+    async with asyncpg.create_pool(served.url, min_size=1, max_size=1) as pool:
+        row = await pool.fetchrow("SELECT var_pop(x), ln(0.0), sqrt(-1.0) FROM (VALUES (0), (200000000000)) t(x)")
+    assert [f"{value:f}" for value in row] == [str(10**22), "-Infinity", "NaN"]
+
+
 def test_sqlalchemy_with_pandas(served, orders, request):
     engine = sqlalchemy.create_engine(served.url.replace("postgresql", "postgresql+psycopg"))
     request.addfinalizer(engine.dispose)

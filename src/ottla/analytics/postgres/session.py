@@ -6,7 +6,10 @@ than the client was told.
 
 import sys
 from collections.abc import Callable, Sequence
+from itertools import chain, repeat
 from typing import Final
+
+from msgspec.structs import replace
 
 from ottla.analytics.postgres import messages
 from ottla.analytics.postgres.cancellation import Cancellation
@@ -208,7 +211,7 @@ class Session:
 
     def _send_rows(self, portal: Portal, rows: Rows, limit: int) -> int:
         if not portal.is_described and portal.statement.described is not None:
-            _require_same_columns(portal.statement.described, rows.fields)
+            rows.fields = _as_described(portal.statement.described, rows.fields)
         return self._stream(rows, limit, binary_flags(portal.format_codes, len(rows.fields)), messages.data_rows)
 
     def _stream(
@@ -239,7 +242,12 @@ def _names_statement(body: Reader) -> bool:
     return kind == b"S"
 
 
-def _require_same_columns(described: Sequence[Field], actual: Sequence[Field]) -> None:
+def _as_described(described: Sequence[Field], actual: list[Field]) -> list[Field]:
+    """Return the columns with the types that the client expects. A numeric holds the doubles of a later run."""
+    actual = [
+        replace(new, type=old.type) if old and (old.type.name, new.type.name) == ("numeric", "float8") else new
+        for new, old in zip(actual, chain(described, repeat(None)), strict=False)
+    ]
     if len(described) != len(actual) or not all(map(_is_same_column, described, actual)):
         # asyncpg and pgJDBC recognize PostgreSQL's routine, and prepare the statement again.
         raise PostgresError(
@@ -248,6 +256,7 @@ def _require_same_columns(described: Sequence[Field], actual: Sequence[Field]) -
             hint="The columns of a topic have changed, or depend on a parameter. Prepare the statement again.",
             routine="RevalidateCachedQuery",
         )
+    return actual
 
 
 def _is_same_column(described: Field, actual: Field) -> bool:

@@ -71,7 +71,7 @@ class Topics:
     def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
         """A query whose first rows overflow a decimal runs again, with fewer places for quotients and means.
 
-        If no decimal holds a result of ``exp`` or the like, it runs again with doubles for these functions.
+        If no decimal holds a result of ``exp`` or the like, or their product, it runs again with doubles for them.
         """
         self._idle_connection()
         query, values = self._translator.translate(text, arguments)
@@ -87,8 +87,11 @@ class Topics:
             except (duckdb.ConversionException, duckdb.OutOfRangeException) as error:
                 if _BEYOND_NUMERIC in str(error) and not keeps_doubles:
                     keeps_doubles = True
-                elif fewer and _needs_fewer_places(error, places) and self._macros.has_places(query):
+                elif fewer and _needs_fewer_places(error, places) and self._macros.has_setting(query, "places"):
                     places = fewer.pop(0)
+                elif not keeps_doubles and _is_overflow(error) and self._macros.has_setting(query, "inexact"):
+                    places, *fewer = PLACES
+                    keeps_doubles = True
                 else:
                     raise
 
@@ -140,6 +143,10 @@ class _Warnings:
         self._reported += new
         warnings, self._unreported = dict.fromkeys(self._unreported), ()
         return [*warnings, *(f"bad records skipped in topic {topic}: {count}" for topic, count in new.items())]
+
+
+def _is_overflow(error: duckdb.Error) -> bool:
+    return "DECIMAL(38" in str(error) or "HUGEINT addition" in str(error)
 
 
 def _needs_fewer_places(error: duckdb.Error, places: int) -> bool:

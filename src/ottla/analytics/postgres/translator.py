@@ -87,6 +87,7 @@ class Translator:
     def _with_join_columns(self, tree: Node, arguments: Sequence[Argument]) -> Node:
         """Apply ``with_join_columns`` to each SELECT that may need it. Return the same tree if none does."""
         is_changed = False
+        fields_of = partial(self._fields_of, tree, arguments)
 
         def needs_types(node: Node) -> bool:
             # For the parts too, a chain of CTEs would take exponential time.
@@ -94,7 +95,6 @@ class Translator:
 
         def joined(node: Node) -> Node:
             nonlocal is_changed
-            fields_of = partial(self._fields_of, tree, node, arguments)
             result = node
             if has_unknown_order(node):
                 result = with_join_columns(node, self._parser, fields_of)
@@ -109,7 +109,7 @@ class Translator:
         changed = transform(tree, joined)
         return changed if is_changed else tree
 
-    def _fields_of(self, tree: Node, select: Node, arguments: Sequence[Argument], table: Node) -> list[Field]:
+    def _fields_of(self, tree: Node, arguments: Sequence[Argument], select: Node, table: Node) -> list[Field]:
         """Return the columns of a table, in a SELECT of the query ``tree``."""
         scope = {"cte_map": {"map": _visible_ctes(tree, _locations(select["from_table"]))}}
         alone = self._parser.query("SELECT *") | scope | {"from_table": table}

@@ -71,7 +71,8 @@ def _sum_or_mean(name: str, call: Node, builder: Builder) -> Node:
 
 def _of_argument_type(call: Node) -> Node:
     """Return an aggregate that has the type of a call's argument. Its value is not used."""
-    return renamed(call, "first") | {"distinct": False}
+    unfiltered = {"filter_expr": None} if call["class"] == "WINDOW" else {}  # As a window, it takes no FILTER.
+    return renamed(call, "first") | {"distinct": False} | unfiltered
 
 
 def _of_family(name: str, document: Node, builder: Builder) -> Node:

@@ -93,8 +93,9 @@ class Macros:
         self._settings["places"] = str(places)
         self._settings["inexact"] = "none" if keeps_doubles else "DOUBLE"
 
-    def has_places(self, text: str) -> bool:
-        return any("{{places}}" in _statements()[macro] for macro in _needed_by(text))
+    def has_setting(self, text: str, name: str) -> bool:
+        """Return True if the macros of a query depend on ``places`` or ``inexact``."""
+        return any("{{" + name + "}}" in _statements()[macro] for macro in _needed_by(text))
 
     def use_field_names(self, names: FieldNames) -> bool:
         """Give the keys of JSON the names that the fields have in records. Return True if that changes a macro."""

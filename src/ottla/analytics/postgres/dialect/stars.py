@@ -1,18 +1,21 @@
 """The columns of ``SELECT *`` and of joins, where DuckDB has another order, other names or other types."""
 
 from collections import Counter
-from collections.abc import Callable, Iterator, Mapping
-from itertools import count
+from collections.abc import Callable, Container, Iterator
+from functools import partial
+from itertools import count, pairwise
 from typing import Final, NamedTuple
 
 from ottla.analytics.database import identifier
 from ottla.analytics.postgres.dialect.names import has_star, item_name, table_name
 from ottla.analytics.postgres.errors import unsupported
-from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, nodes, transform, with_arguments
+from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, paths, transform, with_arguments
 from ottla.analytics.postgres.values.types import Field
 
 # Of two types in a row, the later is their common type.
 _WIDER_TYPES: Final = (("int2", "int4", "int8", "numeric", "float4", "float8"), ("date", "timestamp", "timestamptz"))
+
+_FieldsOf = Callable[[Node, Node], list[Field]]
 
 
 class _Column(NamedTuple):
@@ -58,27 +61,28 @@ def uses_shared_columns(node: Node) -> bool:
     shared = {name.lower() for join in joins for name in join.get("using_columns", ())}
     if shared and any(map(_is_plain_star, node["select_list"])):
         return True
-    return any(map(_is_natural, joins)) or any(_name(column) in shared for column in _references(node))
+    owners = (owner for path in _references(node, shared) for owner, _ in _scopes(path))
+    return any(map(_is_natural, joins)) or (bool(shared) and any(owner is node for owner in owners))
 
 
-def with_join_columns(select: Node, parser: Parser, fields_of: Callable[[Node], list[Field]]) -> Node:
+def with_join_columns(select: Node, parser: Parser, fields_of: _FieldsOf) -> Node:
     """Give shared columns the common type of their sides, and list the columns of a star if that is necessary.
 
-    ``fields_of`` describes one of the tables. Return the same node if nothing changes.
+    ``fields_of`` describes one of the tables of a SELECT. Return the same node if nothing changes.
     """
     # GROUP BY finds a name, but no position.
     is_grouped = bool(select["group_expressions"])
-    columns = _columns(select["from_table"], fields_of, count(1), is_grouped=is_grouped)
+    columns = _columns(select["from_table"], partial(fields_of, select), count(1), is_grouped=is_grouped)
     counts = Counter(column.name.lower() for column in columns)
-    types = {column.name.lower(): column.type for column in columns if column.needs_cast}
-    if not types and not has_unknown_order(select):
+    names = {column.name.lower() for column in columns if column.needs_cast}
+    if not names and not has_unknown_order(select):
         return select
     items = []
     for name, expression, type_name, is_shared, needs_cast in columns:
         is_plain = counts[name.lower()] == 1 and (is_grouped or not is_shared)
         value = identifier(name) if is_plain else expression
         items.append(f"{value}::{type_name} AS {identifier(name)}" if needs_cast else f"{value} AS {identifier(name)}")
-    return _expanded(_with_casts(select, types, parser), ", ".join(items), parser)
+    return _expanded(_with_casts(select, names, parser, fields_of), ", ".join(items), parser)
 
 
 def outline(node: Node, parser: Parser) -> Node:
@@ -131,33 +135,68 @@ def _shared(left: _Column, right: _Column, template: str) -> _Column:
     return column._replace(needs_cast=left.needs_cast or right.needs_cast)
 
 
-def _with_casts(select: Node, types: Mapping[str, str], parser: Parser) -> Node:
-    """Cast the references to some columns, whose names are in lower case."""
-    locations = {column["query_location"] for column in _references(select)}
+def _with_casts(select: Node, names: Container[str], parser: Parser, fields_of: _FieldsOf) -> Node:
+    """Cast the references to the shared columns with these names in lower case, also in subqueries and in ON."""
+    select = transform(select, lambda node: node)  # The references are replaced in this copy.
+    described: dict[int, dict[str, _Column]] = {}
 
-    def cast(node: Node) -> Node:
-        if node.get("class") != "COLUMN_REF" or _name(node) not in types or node["query_location"] not in locations:
-            return node
-        return parser.expression(f"$column::{types[_name(node)]}", column=node | {"alias": ""})
+    def columns_of(owner: Node, table: Node) -> dict[str, _Column]:
+        if id(table) not in described:
+            columns = _columns(table, partial(fields_of, owner), count(1), is_grouped=False)
+            described[id(table)] = {column.name.lower(): column for column in columns}
+        return described[id(table)]
 
-    changed = transform(_own_parts(select), cast)
-    pairs = zip(changed["select_list"], select["select_list"], strict=True)
-    return select | changed | {"select_list": [new | {"alias": item_name(old)} for new, old in pairs]}
-
-
-def _references(select: Node) -> list[Node]:
-    """Return the unqualified columns in the expressions of a SELECT. A key that is only a name needs no cast."""
-    keys = list(select["group_expressions"])
-    for modifier in select["modifiers"]:
-        keys += [order["expression"] for order in modifier.get("orders", ())] + modifier.get("distinct_on_targets", [])
-    parts = list(nodes(_own_parts(select), skip="subquery"))
-    keys += [key for part in parts if part.get("type") == "GROUPING_FUNCTION" for key in part["children"]]
-    columns = (part for part in parts if len(part.get("column_names", ())) == 1)
-    return [column for column in columns if not any(column is key for key in keys)]
+    casts = []
+    for path in _references(select, names):
+        reference = path[0]
+        column = next(filter(None, (columns_of(*scope).get(_name(reference)) for scope in _scopes(path))), None)
+        if column is not None and column.needs_cast:
+            casts.append((reference, _cast(path, column, parser)))
+    for reference, cast in casts:
+        reference.clear()
+        reference.update(cast)
+    return select
 
 
-def _own_parts(select: Node) -> Node:
-    return {key: part for key, part in select.items() if key not in ("from_table", "cte_map")}
+def _cast(path: tuple[Node, ...], column: _Column, parser: Parser) -> Node:
+    """Return a reference with the column's type. In a subquery, DuckDB takes ``a::int AS a`` for a cycle."""
+    reference, parent, *outer = path
+    subquery = next((node for node in outer if node.get("type") == "SUBQUERY"), None)
+    is_in_from = subquery is not None and "class" not in subquery
+    is_qualified = is_in_from and "#" not in column.expression
+    value = parser.expression(column.expression) if is_qualified else reference | {"alias": ""}
+    is_item = any(item is reference for item in parent.get("select_list", ()))
+    alias = item_name(reference) if is_item and (subquery is None or is_in_from) else reference["alias"]
+    return parser.expression(f"$value::{column.type}", value=value) | {"alias": alias}
+
+
+def _references(select: Node, names: Container[str]) -> Iterator[tuple[Node, ...]]:
+    """Yield the paths of the unqualified columns with these names. A key that is only a name needs no cast."""
+    keys: set[int] = set()
+    for path in paths(select):
+        node = path[0]
+        keys.update(map(id, _keys(node)))
+        if len(node.get("column_names", ())) == 1 and _name(node) in names and id(node) not in keys:
+            yield path
+
+
+def _keys(node: Node) -> Iterator[Node]:
+    yield from node["children"] if node.get("type") == "GROUPING_FUNCTION" else node.get("group_expressions", ())
+    for modifier in node.get("modifiers", ()):
+        yield from (order["expression"] for order in modifier.get("orders", ()))
+        yield from modifier.get("distinct_on_targets", ())
+
+
+def _scopes(path: tuple[Node, ...]) -> Iterator[tuple[Node, Node]]:
+    """Yield the tables in which a column is looked up, from the inside out. Each comes after its SELECT."""
+    for depth, (child, node) in enumerate(pairwise(path), 1):
+        match node:
+            case {"type": "SELECT_NODE", "from_table": table, "cte_map": ctes}:
+                if child is not table and child is not ctes and table["type"] != "EMPTY":
+                    yield node, table
+            case {"type": "JOIN", "left": left, "right": right} if child is not left:
+                owner = next(outer for outer in path[depth:] if outer.get("type") == "SELECT_NODE")
+                yield owner, left if child is right else node
 
 
 def _name(column: Node) -> str:

@@ -24,8 +24,12 @@ def numeric_text(value: Decimal | int) -> str:
     return format(Decimal(value), "f")
 
 
-def pack_numeric(value: Decimal | int) -> bytes:
+def pack_numeric(value: Decimal | float) -> bytes:
     """Return the binary format. For example, 12345.6 has the digits 1, 2345 and 6000, the weight 1 and the scale 1."""
+    if isinstance(value, float):
+        if not math.isfinite(value):
+            return _HEADER.pack(0, 0, next(sign for sign, text in _NOT_FINITE.items() if text == float_text(value)), 0)
+        value = Decimal(repr(value))
     whole, _, fraction = numeric_text(value).lstrip("-").partition(".")
     fraction_digits = math.ceil(len(fraction) / 4)
     remaining = int(whole + fraction.ljust(4 * fraction_digits, "0"))

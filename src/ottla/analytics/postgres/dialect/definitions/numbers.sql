@@ -91,10 +91,11 @@ FUNCTION power(x numeric, y exact|text|null) AS pg._numeric_result(power(x, y::D
 FUNCTION power(x exact|text|null, y numeric) AS pg._numeric_result(power(x::DOUBLE, y));
 FUNCTION "^"(x, y) AS pg.power(x, y);
 -- DuckDB computes a double. As a numeric, it has the 15 digits that are reliable, and rounds away from zero.
+-- A whole number keeps all digits, because those of a power of two are exact.
 FUNCTION _numeric_result(x inexact) AS invoke(lambda _double: if(
     abs(_double) >= 1e20 OR abs(round(_double, {{places}}) - _double) > 5e-6 * abs(_double),
     pg._fail('the result is beyond the range of numeric: cast the argument to float'),
-    pg._digits(_double)
+    if(abs(_double) < 1e15, pg._digits(_double), printf('%.0f', _double))
 ), x)::DECIMAL(38, {{places}});
 FUNCTION _numeric_result(x) AS x;
 FUNCTION gcd(a int4, b int4) AS gcd(a, b)::INTEGER;
