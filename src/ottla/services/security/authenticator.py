@@ -3,13 +3,14 @@
 A header always decides, so a service that calls another one for a user never lends that user its own certificate.
 """
 
+import asyncio
 import hmac
 import math
 import os
 import re
 from base64 import b64decode, urlsafe_b64decode
-from collections.abc import Iterator, Mapping, Sequence
-from contextlib import contextmanager, nullcontext
+from collections.abc import AsyncIterator, Mapping, Sequence
+from contextlib import asynccontextmanager, nullcontext
 from time import monotonic
 from typing import Any, Final
 from weakref import WeakValueDictionary
@@ -58,6 +59,7 @@ class Authenticator:
         self._logins, self._acls = Logins(clients), AclCopy(clients)
         self._digest_key = os.urandom(32)
         self._failures = FailedLogins()
+        self._attempt_ended = asyncio.Event()
         self._trusted_proxies = settings.trusted_proxies
         self._sessions: WeakValueDictionary[tuple[str, str], LoginPermissions] = WeakValueDictionary()
         """Those of the requests in progress, by their principal and their ``SESSION_HEADER``."""
@@ -95,7 +97,7 @@ class Authenticator:
             sasl = candidates[0]
             name = "the user of this token" if isinstance(sasl, OAuthBearer) else user_principal(sasl.username)
             permissions = LoginPermissions(self._logins, key, candidates)
-            with nullcontext() if isinstance(sasl, OAuthBearer) else self._limited(request, name, sasl.password):
+            async with nullcontext() if isinstance(sasl, OAuthBearer) else self._limited(request, name, sasl.password):
                 await permissions.verify()
         except HttpError as error:
             if error.status != 503:
@@ -109,8 +111,8 @@ class Authenticator:
         name = principal or name
         return Caller(name, key, permissions, header, principal=principal, audit=self.trail(request, name))
 
-    @contextmanager
-    def _limited(self, request: HTTPConnection, user: str, password: str) -> Iterator[None]:
+    @asynccontextmanager
+    async def _limited(self, request: HTTPConnection, user: str, password: str) -> AsyncIterator[None]:
         """Count the block, which verifies a password, as an attempt. Raises ``HttpError`` 429 beyond the limit."""
         forwarded_for = request.headers.getlist("x-forwarded-for")
         attempt = Attempt(
@@ -119,9 +121,7 @@ class Authenticator:
             user=self._short_digest(user),
             password=self._short_digest(f"{user}:{password}"),
         )
-        if seconds := math.ceil(self._failures.admit(attempt, monotonic())):
-            reason = f"too many failed logins from {attempt.address}: try again in {seconds} s"
-            raise HttpError(429, reason, headers={"Retry-After": str(seconds)})
+        await self._admit(attempt)
         try:
             yield
         except HttpError as error:
@@ -130,7 +130,20 @@ class Authenticator:
             else:
                 self._failures.record_undecided(attempt)
             raise
+        finally:
+            self._failures.record_end(attempt)
+            self._attempt_ended.set()
+            self._attempt_ended.clear()
         self._failures.record_accepted(attempt)
+
+    async def _admit(self, attempt: Attempt) -> None:
+        """Wait while attempts in progress fill the limit: after a restart, all users of a proxy log in at once."""
+        while seconds := math.ceil(self._failures.admit(attempt, now := monotonic())):
+            if not self._failures.awaits_outcomes(attempt, now):
+                reason = f"too many failed logins from {attempt.address}: try again in {seconds} s"
+                raise HttpError(429, reason, headers={"Retry-After": str(seconds)})
+            while self._failures.awaits_outcomes(attempt, monotonic()):
+                await self._attempt_ended.wait()
 
     def _by_certificate(self, request: HTTPConnection, certificate: bytes) -> Caller:
         try:

@@ -36,9 +36,10 @@ class Attempt(Struct, frozen=True, kw_only=True):
     password: bytes
 
 
-class _Guess(Struct, frozen=True):
+class _Guess(Struct):
     user: bytes
     expires_at: float
+    is_in_progress: bool = True
 
 
 class _Accepted(Struct):
@@ -88,6 +89,17 @@ class FailedLogins:
             return seconds
         guesses[attempt.password] = _Guess(attempt.user, now + WINDOW_SECONDS)
         return 0.0
+
+    def awaits_outcomes(self, attempt: Attempt, now: float) -> bool:
+        """Return True if an attempt is beyond the limit only because of those in progress, which may yet succeed."""
+        guesses = [guess for guess in self._guesses.get(attempt.address, {}).values() if guess.expires_at > now]
+        failed = [guess for guess in guesses if not guess.is_in_progress]
+        return bool(_wait_seconds(guesses, attempt.user, now)) and not _wait_seconds(failed, attempt.user, now)
+
+    def record_end(self, attempt: Attempt) -> None:
+        """Call this for each admitted attempt, also if it was cancelled."""
+        if (guess := self._guesses.get(attempt.address, {}).get(attempt.password)) is not None:
+            guess.is_in_progress = False
 
     def record_accepted(self, attempt: Attempt) -> None:
         """The other attempts still count, or a user's requests would renew the limit of a guesser at that address."""

@@ -14,7 +14,7 @@ from harness.secured_nodes import ALICE, BOB, SASL, running
 from ottla.runtime.http_client import basic_auth
 from ottla.security.sasl import bearer
 from ottla.services.http import HttpError
-from ottla.services.security import logins
+from ottla.services.security import failed_logins, logins
 from ottla.services.security.authenticator import Authenticator
 from ottla.services.security.settings import SecuritySettings
 
@@ -50,6 +50,16 @@ async def test_concurrent_guesses_are_limited_and_lock_no_user_out(tmp_path: Pat
             assert await asyncio.gather(*(status(user, f"guess{n}") for n in range(30))) == [401] * 10 + [429] * 20
         assert (await status("alice", ALICE), await status("bob", BOB)) == (200, 429)
         assert await status("bob", BOB, x_forwarded_for="192.0.2.1") == 200
+
+
+async def test_more_users_than_the_limit_can_log_in_at_once_from_one_address(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(failed_logins, "PER_ADDRESS_MAX", 1)
+    async with serving(tmp_path) as authenticator:
+        requests = [request(basic_auth("alice", ALICE)), request(basic_auth("bob", BOB))]
+        callers = await asyncio.gather(*map(authenticator.authenticate, requests))
+    assert [caller.principal for caller in callers] == ["User:alice", "User:bob"]
 
 
 async def test_a_request_continues_only_with_a_token_of_its_user_and_session(
