@@ -69,6 +69,9 @@ class _FileSystem:
         ([APACHE], (f"{OWN}/.ottla/meta.properties",), ".ottla"),
         ([APACHE, CONFLUENT], (f"{CONFLUENT}/meta.properties", f"{APACHE}/meta.properties"), CONFLUENT),
         ([APACHE, CONFLUENT], (f"{APACHE}/meta.properties",), APACHE),
+        # Directories without a node's data, such as those of a start that has failed.
+        ([CONFLUENT], (f"{OWN}/data/notes.txt", f"{CONFLUENT}/meta.properties"), CONFLUENT),
+        ([], (f"{OWN}/data/notes.txt", f"{OWN}/.ottla/meta.properties"), ".ottla"),
     ],
 )
 def test_the_data_is_on_the_mounted_volume(
@@ -114,6 +117,8 @@ def test_a_volume_for_data_that_stays_unused_is_named(
     else:
         assert said.startswith(f"warning: the volume at {mounts[-1].point} is not used")
         assert f"fix: set KAFKA_LOG_DIRS={advised}," in said
+        # A copy would overwrite the data that the volume has.
+        assert ("copy the content" in said) == (f"{advised}/meta.properties" not in files)
 
 
 def test_only_a_replica_that_can_rejoin_the_isr_is_lagging() -> None:

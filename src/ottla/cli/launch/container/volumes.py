@@ -33,13 +33,11 @@ _ANONYMOUS: Final = re.compile(r"/volumes/[0-9a-f]{64}(/_data)?$")
 
 def data_directory() -> Path:
     """Return the directory that has the data, or else one on the volume that the user has mounted."""
-    for directory in (OWN_DATA, EARLIER_DATA):
-        if os.path.exists(directory):
-            return directory
+    own = [directory for directory in (OWN_DATA, EARLIER_DATA) if os.path.exists(directory)]
     points = {str(mount.point) for mount in read_mounts()}
     mounted = [Path(directory) for directory, parents in OTHER_DATA.items() if points & {directory, *parents}]
-    formatted = [directory for directory in mounted if _is_formatted(directory)]
-    return (formatted or mounted or [OWN_DATA])[0]
+    candidates = [*own, *mounted, OWN_DATA]
+    return next(filter(_is_formatted, candidates), candidates[0])
 
 
 def warn_of_unused_volumes(directories: Sequence[str]) -> None:
@@ -54,10 +52,13 @@ def warn_of_unused_volumes(directories: Sequence[str]) -> None:
             continue
         fate = "" if is_kept else ", which is lost with this container"
         say(f"warning: the volume at {mount.point} is not used: the data is in {paths[0]}{fate}")
-        say(
-            f"fix: set KAFKA_LOG_DIRS={_directory_on(mount)}, or remove that volume. To keep the data, first stop the "
-            f"node and copy the content of {paths[0]} there."
+        directory = _directory_on(mount)
+        advice = (
+            "It has a node's data already, with which this node would then continue."
+            if _is_formatted(directory)
+            else f"To keep the data, first stop the node and copy the content of {paths[0]} there."
         )
+        say(f"fix: set KAFKA_LOG_DIRS={directory}, or remove that volume. {advice}")
 
 
 def _mount_of(path: Path, mounts: Sequence[Mount]) -> Mount | None:
