@@ -10,7 +10,7 @@ imagePullSecrets: []
 nodes: 3
 # With false, nodes may share a host, as in kind or minikube. They then flush each record before they acknowledge it.
 oneNodePerHost: true
-# The pause of an update after a node has caught up: time for DNS caches to learn the address of its new pod.
+# The least time from the start of a pod until an update stops the next: time for DNS caches to learn its address.
 minReadySeconds: 30
 
 # The volume of each node. It stays when the release is uninstalled.

@@ -19,6 +19,7 @@ from harness.kubernetes.pods import ADMIN, BACKLOG, Host, Pod, lift_throttle, th
 from harness.processes import wait_until
 from ottla.cli.launch.services_process import SERVICES
 from ottla.client.sync import Admin, Producer
+from ottla.config.authentication import RESERVED_USERS
 
 TLS = {"tls": {"secretName": "tls"}}
 AUTHENTICATION = {"authentication": {"secretName": "passwords"}}
@@ -85,11 +86,18 @@ def test_the_chart_has_the_ports_the_user_and_the_volume_of_the_image() -> None:
     assert {"name": "data", "mountPath": instruction(r"^VOLUME (.*)")} in pod["containers"][0]["volumeMounts"]
 
 
+def test_an_update_pauses_also_if_the_controller_ignores_min_ready_seconds() -> None:
+    for nodes, seconds in ((3, 30), (1, 0)):
+        [container] = pod_of(render({"nodes": nodes}), 0)["spec"]["containers"]
+        assert container["readinessProbe"].get("initialDelaySeconds", 0) == seconds
+
+
 def test_one_secured_node_gets_its_settings_and_fails_its_probe_if_it_hangs(host: Host, tmp_path: Path) -> None:
     authority = Authority(tmp_path / "authority")
     settings = {
         "log.segment.bytes": 536_870_912,
         "broker.rack": "$(POD_NAME) $$",
+        RESERVED_USERS: "ann",
         "num.partitions": "${dir:/etc/ottla/secrets/sizes:partitions}",
     }
     manifest = {"apply": "shop/topics.toml", "files": {"shop/topics.toml": "[topics.orders]\n"}}
@@ -107,6 +115,7 @@ def test_one_secured_node_gets_its_settings_and_fails_its_probe_if_it_hangs(host
     assert len(json.loads(pod.run("ottla", "partition", "list", "--topic", "orders", "-o", "json", *ADMIN))) == 5
     assert pod.run("ottla", "config", "get", "broker", "0", "log.segment.bytes", *ADMIN) == "536870912\n"
     assert pod.run("ottla", "config", "get", "broker", "0", "broker.rack", *ADMIN) == "$(POD_NAME) $$\n"
+    assert pod.run("ottla", "config", "get", "broker", "0", RESERVED_USERS, *ADMIN) == "admin,node,ann\n"
     assert "WARNING" not in pod.container.log
 
     pod.process.send_signal(signal.SIGSTOP)

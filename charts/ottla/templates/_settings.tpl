@@ -60,6 +60,9 @@ authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer
 {{- end }}
 {{- if .Values.authentication.secretName }}
 {{- $_ := set $settings "super.users" (list "User:node" "User:admin" (get $settings "super.users") | compact | join ";") }}
+{{- /* An account with one of these names at an identity provider must not be a super user. */}}
+{{- $reserved := "ottla.sasl.oauthbearer.reserved.users" }}
+{{- $_ := set $settings $reserved (list "admin" "node" (get $settings $reserved) | compact | join ",") }}
 {{- end }}
 {{- range $key, $value := $settings }}
 {{- /* Helm would print a large number with an exponent, and Kubernetes expands $(NAME) and $$ in an argument. */}}

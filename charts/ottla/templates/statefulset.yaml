@@ -128,6 +128,10 @@ spec:
           readinessProbe:
             exec:
               command: [python, -m, ottla.cli.launch.container, --in-sync]
+            {{- if gt (int .Values.nodes) 1 }}
+            # Older versions of Kubernetes ignore minReadySeconds in the update of a parallel StatefulSet.
+            initialDelaySeconds: {{ .Values.minReadySeconds }}
+            {{- end }}
             periodSeconds: 10
             timeoutSeconds: 15
             failureThreshold: 3
