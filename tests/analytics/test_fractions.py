@@ -216,6 +216,14 @@ def test_a_write_does_not_cost_a_table_the_digits_that_a_double_lacks(db, tmp_pa
     assert db.sql("SELECT sum(x) FROM kept").fetchall() == [(Decimal("10000000000000004.4"),)]
 
 
+def test_an_index_hides_neither_a_mistake_nor_a_plan(db):
+    db.sql("CREATE TABLE kept AS SELECT id, x FROM tenths; CREATE INDEX ids ON kept (id)")
+    for mistake in ("INSERT INTO kept VALUES (1)", "UPDATE kept SET x = missing"):
+        with pytest.raises(duckdb.BinderException):
+            db.sql(mistake)
+    assert db.sql("EXPLAIN INSERT INTO kept VALUES (1, 1.5)").fetchall()
+
+
 def test_a_query_without_fractions_is_not_planned(db, load, monkeypatch):
     topic = load([{"id": 1}])
     monkeypatch.setattr(type(db._session.engine), "plan", lambda *_: pytest.fail("it was planned"))

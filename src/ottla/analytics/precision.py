@@ -8,8 +8,9 @@ from contextlib import AbstractContextManager, ExitStack, contextmanager, nullco
 
 import duckdb
 
-from ottla.analytics.database import Column
+from ottla.analytics.database import Column, words_of
 from ottla.analytics.engines.interface import Engine, Form, Output, Signature
+from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.rewriting.rounding import Cast, decimal_casts, may_round, with_literals
 from ottla.analytics.statement import Statement
 from ottla.analytics.user_tables import (
@@ -99,7 +100,13 @@ class Precision:
         else:
             targets = {cast.target for cast in _rounding(casts)}
         names_columns = statement.words.isdisjoint(("insert", "copy"))
-        self._tables.convert(table, targets, statement.words if names_columns else inserted_columns(statement.text))
+        try:
+            self._tables.convert(table, targets, statement.words if names_columns else inserted_columns(statement.text))
+        except AnalyticsError:
+            # A mistake also leaves a statement without a plan, and its own error says more.
+            with suppress(duckdb.ParserException, duckdb.NotImplementedException):
+                self._engine.submit(f"EXPLAIN {statement.sql}", statement.parameters, "rows").close()
+            raise
         statement.use(self._tables.named([table.name.lower() for table in statement.user_tables]))
         return bool(targets)
 
@@ -115,6 +122,8 @@ def _written_table(statement: Statement) -> UserTable | None:
     """Return the table with inferred decimals to which a statement writes values."""
     tables = [table for table in statement.user_tables if table.fractions]
     if not tables or statement.words.isdisjoint(("insert", "update", "merge", "copy")):
+        return None
+    if words_of(statement.text)[0] == "explain" and statement.words.isdisjoint(("analyze", "analyse")):
         return None
     return next((table for table in tables if table.name.lower() == changed_table(statement.text)), None)
 
