@@ -76,6 +76,12 @@ def test_records_are_in_their_detected_format_and_cannot_break_the_framing(
     }
 
 
+def test_a_record_that_looks_like_one_of_connect_is_not_changed(rest: Reader, topic: str, cluster: Any) -> None:
+    write(cluster.bootstrap, topic, b'{"properties": {"token": "t"}}', b'see "properties"', key=b"task-17")
+    with rest.events(topic) as events:
+        assert values(take(events, 2)) == [{"properties": {"token": "t"}}, 'see "properties"']
+
+
 def test_mistakes_and_the_limit(rest: Reader, topic: str) -> None:
     path = f"/topics/{topic}/events"
     assert rest.ask("GET", f"/topics/{topic}-no/events").code == 40401

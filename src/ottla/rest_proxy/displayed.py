@@ -1,4 +1,7 @@
-"""Records for readers that name no format: each key and value in its detected one, as the console shows it."""
+"""Records for readers that name no format: each key and value in its detected one, as the console shows it.
+
+Programs read them, so nothing is masked, as for any other consumer.
+"""
 
 from base64 import b64encode
 from collections.abc import Sequence
@@ -10,7 +13,6 @@ from ottla.formats.display.records import UNLIMITED, Record, RecordDisplay, head
 from ottla.formats.display.registered import RegisteredValues
 from ottla.formats.display.rendering import Form, show
 from ottla.formats.framing import Part
-from ottla.masking.records import masked_record
 
 Encoding = Literal["detected", "base64"]
 
@@ -41,7 +43,7 @@ class TopicDisplay:
 
     def show(self, record: Record) -> DisplayedRecord:
         key, key_format = self._part("key", record.key, record)
-        value, value_format = self._part("value", masked_record(record.key, record.value), record)
+        value, value_format = self._part("value", record.value, record)
         return DisplayedRecord(
             partition=record.partition,
             offset=record.offset,
