@@ -10,7 +10,7 @@ import pytest
 
 from harness import clusters
 from harness.processes import wait_until
-from harness.rest_proxy import request
+from harness.rest_proxy import curl, request
 from harness.services import serving
 from ottla.client import TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
@@ -48,6 +48,12 @@ def get(url: str) -> Any:
 def eventually(condition: Callable[[], bool]) -> None:
     """Apache Kafka's broker learns of a change after the controller has confirmed it."""
     wait_until(condition, seconds=60, what="the change")
+
+
+def test_all_links_of_a_list_lead_through_a_reverse_proxy(url: str) -> None:
+    listed = curl(f"{url}/v3/clusters?a=%2F", "-H", "X-Forwarded-Host: outer.example").json
+    assert listed["metadata"]["self"] == "http://outer.example/v3/clusters?a=%2F"
+    assert listed["data"][0]["metadata"]["self"].startswith("http://outer.example/v3/clusters/")
 
 
 def test_v2_views(url: str, topic: str, cluster: clusters.Cluster) -> None:

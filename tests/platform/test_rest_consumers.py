@@ -224,6 +224,18 @@ def test_registered_schemas(rest: Reader, registry: Service, new_topic: NewTopic
             assert take(events, 1)[0].data["value"] == {"s": "é"}
 
 
+def test_a_response_is_bounded_as_json_too(rest: Reader, registry: Service, new_topic: NewTopic, cluster: Any) -> None:
+    topic, field = new_topic(), {"name": "n" * 200_000, "type": "int"}
+    schema = json.dumps({"type": "record", "name": "Wide", "fields": [field]})
+    _, registered = registry.ask(f"/subjects/{topic}-value/versions", {"schema": schema})
+    write(cluster.bootstrap, topic, *[b"\0" + int(registered["id"]).to_bytes(4) + b"\0"] * 60)
+    instance = rest.instance(topic, {"format": "avro", "fetch.min.bytes": 6 * 60}).assign(topic, 0)
+    first = offsets(instance.records(1, "timeout=50000"))
+    assert len(first) < 60
+    assert first + offsets(instance.records(60 - len(first), "timeout=100")) == list(range(60))
+    assert instance.ask("POST", "/offsets?async=true").ok[0]["offset"] == 60
+
+
 def test_the_npm_package_kafka_rest(rest: Reader, new_topic: NewTopic, admin: Admin) -> None:
     """It speaks the v1 API."""
     binary, avro = new_topic(b"first"), new_topic()

@@ -120,6 +120,29 @@ def test_the_url_of_a_webhook_chooses_key_and_headers(proxy: Proxy) -> None:
     ]
 
 
+def test_a_key_from_the_url_or_a_header_keeps_its_bytes(proxy: Proxy) -> None:
+    topic = proxy.topic()
+    url = f"{proxy.url}/topics/{topic}"
+    assert request(f"{url}?key=%FF+%00", b"1").status == 200
+    assert curl(f"{url}?key_header=X-Id", "-H", "@-", "-d", "2", stdin=b"X-Id: \xfe").status == 200
+    assert [key for key, _ in proxy.records(topic)] == [b"\xff \0", b"\xfe"]
+
+
+def test_no_parameter_of_a_write_is_ignored(proxy: Proxy) -> None:
+    topic = proxy.topic()
+    assert "headers is given twice" in request(f"{proxy.url}/topics/{topic}?headers=A&headers=B", b"1").error
+    assert "400 400 invalid query parameter" in request(f"{proxy.v3(topic)}?key=k", {"value": {"data": 1}}).error
+    deletion = request(f"{proxy.v3(topic).removesuffix('/records')}?validate_only=true", method="DELETE")
+    assert deletion.status == 400
+    assert proxy.records(topic) == []
+
+
+def test_an_invalid_name_and_a_topic_of_the_brokers_are_refused(proxy: Proxy) -> None:
+    for topic in ("x" * 40_000, "__consumer_offsets"):
+        assert request(f"{proxy.url}/topics/{topic}?key=k", b"1").error.startswith("400 40002")
+        assert request(proxy.v3(topic), {"key": {"type": "JSON", "data": 1}}).error.startswith("400 40002")
+
+
 def test_what_was_hardly_meant_is_refused_and_the_advice_works(proxy: Proxy) -> None:
     topic = proxy.topic()
     url, envelope = f"{proxy.url}/topics/{topic}", '{"records": [{"value": 1}]}'
@@ -146,7 +169,8 @@ def test_a_plain_body_is_written_with_the_schemas_of_its_topic(proxy: Proxy) -> 
     assert curl(url, "-d", '{"amount": 12345678901234567890.12, "note": "hi"}').status == 200
     assert "422 42203 the body does not fit" in curl(url, "-d", '{"amount": 0.001}').error
     assert "422 42203" in curl(url, "-d", "text").error
-    assert "422 42203 the key" in curl(f"{url}x", "-d", '{"amount": 1}').error
+    for suffix in ("x", "%FF"):
+        assert "422 42203 the key" in curl(url + suffix, "-d", '{"amount": 1}').error
     ((key, value),) = proxy.records(topic)
     assert key == b"\0" + key_id.to_bytes(4) + b"\x0e"
     assert (value or b"")[:5] == b"\0" + value_id.to_bytes(4)
@@ -364,6 +388,14 @@ def test_sizes_are_refused_before_they_are_decoded(proxy: Proxy) -> None:
     assert proxy.records(topic) == []
 
 
+def test_what_the_defaults_of_a_schema_add_counts_in_the_buffer(proxy: Proxy) -> None:
+    topic = proxy.topic(max_message_bytes="1000")
+    field = {"name": "text", "type": "string", "default": "x" * 500_000}
+    number = proxy.register(f"{topic}-value", {"type": "record", "name": "Padded", "fields": [field]})
+    assert "request.buffer.bytes" in proxy.v2(topic, "avro", *[{"value": {}}] * 70, value_schema_id=number).error
+    assert "request.buffer.bytes" in request(proxy.v3(topic), b'{"value": {"data": {}}}' * 70).lines[-1]["message"]
+
+
 def test_an_unknown_outcome_is_reported_as_unknown(tmp_path: Path) -> None:
     timeouts = (
         "-cproducer.delivery.timeout.ms=1500",
@@ -383,6 +415,7 @@ def test_an_unknown_outcome_is_reported_as_unknown(tmp_path: Path) -> None:
         with broker.outage():
             request(url, b"3")  # It may still be sent over the old connection.
             assert request(url, b"4").error.startswith("503 50302 not written")
+            assert curl(url, "-H", "Last-Event-ID: 1", "-d", "4").status == 503
         wait_until(lambda: request(url, b"5").status == 200, seconds=60, what="the recovery")
         assert b"4" not in [message.value() for message in stored(broker.bootstrap_servers, "orders")]
 

@@ -100,7 +100,7 @@ def keeping_event_source(scope: Scope, send: Send) -> Send:
 
     After any status but 200, it would never connect again.
     """
-    if scope["type"] != "http" or all(name != b"last-event-id" for name, _ in scope["headers"]):
+    if scope.get("method") != "GET" or all(name != b"last-event-id" for name, _ in scope["headers"]):
         return send
     is_temporary = False
 

@@ -28,8 +28,11 @@ class ConsumedRecord(Struct, frozen=True):
     offset: int
 
 
-async def embed(records: Sequence[Record], embedded: Format, decoder: Decoder) -> list[ConsumedRecord]:
-    """Return the records before the first that cannot be decoded. If that is the first one, raise ``HttpError``."""
+async def embed(records: Sequence[Record], embedded: Format, decoder: Decoder, bytes_max: int) -> list[ConsumedRecord]:
+    """Return the first records, until their JSON reaches ``bytes_max`` or one cannot be decoded.
+
+    If that is the first one, raise ``HttpError``.
+    """
 
     async def decode(record: Record, part: Part, data: bytes | None) -> Raw:
         try:
@@ -41,11 +44,15 @@ async def embed(records: Sequence[Record], embedded: Format, decoder: Decoder) -
             ) from None
 
     consumed: list[ConsumedRecord] = []
+    size_bytes = 0
     try:
         for record in records:
             key = await decode(record, "key", record.key)
             value = await decode(record, "value", record.value)
             consumed.append(ConsumedRecord(record.topic, key, value, record.partition, record.offset))
+            size_bytes += len(key) + len(value)
+            if size_bytes >= bytes_max:
+                break
     except HttpError:
         if not consumed:
             raise

@@ -22,6 +22,7 @@ from ottla.rest_proxy.produce.sending import (
     PartitionNumber,
     RecordHeader,
     Result,
+    count_growth,
     encoded,
     headers_of,
     send,
@@ -109,6 +110,8 @@ async def produce_envelope(call: Call, embedded: Format, topic: str, partition: 
             raise Code.CONVERSION_FAILED.error(f"records[{index}].{error.message}") from None
         headers = headers_of(record.headers, record.expected_offset)
         records.append(ProducerRecord(topic, value, key, record.partition if partition is None else partition, headers))
+        if embedded.schema_type is not None:
+            count_growth(call.lease, records[-1], len(record.key) + len(record.value))
     del content, envelope, record  # The wait for the broker can be long.
     status, body = response_to(await send(call.clients, records), _id_of(keys), _id_of(values))
     return json_response(body, status=status, media_type=V2)

@@ -6,6 +6,7 @@ the query says where the key and the headers come from.
 """
 
 import re
+from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final, Literal
 
@@ -76,12 +77,12 @@ async def produce_plain(call: Call, topic: str, partition: int | None) -> Respon
     options, sent = call.query(PlainOptions), call.request.headers
     condition = headers_of(None, expected_offset(sent))
     value = await call.content()
-    key = key_of(options, sent, value)
-    key_bytes = None if key is None else encoded(STRING if _is_string(key) else JSON, key, "the key")
+    key = _key_of(call, options, value)
+    key_bytes = encoded(STRING if _is_string(key) else JSON, key, "the key") if isinstance(key, Raw) else key
     if options.format != "binary":
         check_body(value, call.content_type, options)
         if key is not None and (keys := await _latest(call.clients, topic, "key")) is not None:
-            key_bytes = _schema_key(keys, key, is_text=options.key_field is None)
+            key_bytes = _schema_key(keys, key)
         if (values := await _latest(call.clients, topic, "value")) is not None:
             value = _schema_value(values, value, topic)
     # Starlette reads the bytes of a header as Latin-1.
@@ -106,16 +107,15 @@ def expected_offset(headers: Headers) -> int | None:
     raise HttpError(400, 'a condition is either If-Match: "OFFSET" or If-None-Match: *')
 
 
-def key_of(options: PlainOptions, headers: Headers, body: bytes) -> Raw | None:
-    """Return the key as JSON. Raises ``HttpError`` 422 if the request lacks what the query names."""
+def _key_of(call: Call, options: PlainOptions, body: bytes) -> Raw | bytes | None:
+    """Return a field as JSON, and any other key as it was sent. Raises ``HttpError`` 422 if it is missing."""
     if options.key_field is not None:
         return _field(body, options.key_field)
-    text = options.key
     if options.key_header is not None:
-        if options.key_header not in headers:
+        if options.key_header not in call.request.headers:
             raise HttpError(422, f"key_header: the request has no header {options.key_header}")
-        text = headers[options.key_header].encode("latin-1").decode(errors="replace")
-    return None if text is None else Raw(msgspec.json.encode(text))
+        return call.request.headers[options.key_header].encode("latin-1")
+    return None if options.key is None else call.query_bytes("key")
 
 
 def check_body(body: bytes, content_type: str, options: PlainOptions) -> None:
@@ -174,14 +174,12 @@ async def _latest(clients: Clients, topic: str, part: Part) -> Encoder | None:
     return await clients.encoders.find(SchemaChoice(subject=topic_subject(topic, part), standard_avro=False))
 
 
-def _schema_key(encoder: Encoder, key: Raw, *, is_text: bool) -> bytes | None:
+def _schema_key(encoder: Encoder, key: Raw | bytes) -> bytes | None:
     """A key from the query or a header is a string if its schema takes one, and else JSON: ``?key=7``."""
-    try:
-        return encoded(encoder, key, "the key")
-    except HttpError:
-        if not is_text:
-            raise
-    return encoded(encoder, Raw(STRING.encode(key)), "the key")
+    if isinstance(key, bytes):
+        with suppress(HttpError, UnicodeDecodeError):
+            return encoded(encoder, Raw(msgspec.json.encode(key.decode())), "the key")
+    return encoded(encoder, Raw(key), "the key")
 
 
 def _schema_value(encoder: Encoder, body: bytes, topic: str) -> bytes:

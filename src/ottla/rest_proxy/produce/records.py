@@ -33,6 +33,7 @@ from ottla.rest_proxy.produce.sending import (
     PartitionNumber,
     RecordHeader,
     Result,
+    count_growth,
     encoded,
     headers_of,
     send,
@@ -129,7 +130,7 @@ async def produce_records(call: Call, cluster_id: str, topic: str) -> Response:
         # Such a client may read no response before it has sent all.
         content = await call.content()
         if _is_one_document(content):
-            (report,) = await target.write([content])
+            (report,) = await target.write([content], call.lease)
             if isinstance(report, HttpError):
                 raise report
             return json_response(report)
@@ -166,7 +167,7 @@ async def _reports(
             lease.take(held)
             while (chunk := await _next_chunk(chunks, splitter, lease)) is not None:
                 for documents in _groups(splitter.feed(chunk)):
-                    yield _lines(await target.write(documents))
+                    yield _lines(await target.write(documents, lease))
                 lease.release(lease.size - held - splitter.pending)
                 if splitter.pending > bytes_max:
                     raise HttpError(413, f"a record is larger than {bytes_max} bytes")
@@ -235,12 +236,14 @@ class _Target(Struct, frozen=True):
     cluster_id: str
     topic: str
 
-    async def write(self, documents: Sequence[bytes]) -> list[DeliveryReport | HttpError]:
+    async def write(self, documents: Sequence[bytes], lease: Lease) -> list[DeliveryReport | HttpError]:
         """Return the report of each record."""
         entries: list[_Prepared | HttpError] = []
         async for document in time_sliced(documents):
             try:
-                entries.append(await self._prepare(document))
+                prepared = await self._prepare(document)
+                count_growth(lease, prepared.record, len(document))
+                entries.append(prepared)
             except HttpError as error:
                 entries.append(error)
         results = await self._send([entry.record for entry in entries if isinstance(entry, _Prepared)])

@@ -20,6 +20,7 @@ from ottla.client import (
     UnknownTopicError,
 )
 from ottla.client._internal import Outcome, UnknownPartitionError, send_list
+from ottla.rest_proxy.buffer import Lease
 from ottla.rest_proxy.clients import Clients
 from ottla.rest_proxy.encoding import ENCODING_ERRORS, NULL, Encoder
 from ottla.rest_proxy.errors import Code, kafka_error
@@ -54,6 +55,13 @@ def encoded(encoder: Encoder, content: Raw, place: str) -> bytes | None:
         return None if content == NULL else encoder.encode(content)
     except ENCODING_ERRORS as error:
         raise Code.CONVERSION_FAILED.error(f"{place}: {error}") from None
+
+
+def count_growth(lease: Lease, record: ProducerRecord, text_bytes: int) -> None:
+    """Count what a record has beyond its text, such as the defaults of its schema. Raises ``HttpError``."""
+    growth = len(record.key or b"") + len(record.value or b"") - text_bytes
+    if growth > 0:
+        lease.take(growth)
 
 
 async def send(clients: Clients, records: Sequence[ProducerRecord]) -> list[Result]:

@@ -6,7 +6,7 @@ from typing import Annotated, Any, Final, Literal
 from urllib.parse import quote
 from uuid import uuid4
 
-from msgspec import Meta, Struct
+from msgspec import Meta, Struct, field
 
 from ottla.client import ConfigError, OffsetAndMetadata, TopicPartition
 from ottla.re2 import InvalidRegex, compile_regex
@@ -29,6 +29,8 @@ INSTANCE: Final = "/consumers/{group}/instances/{instance}"
 IDEMPOTENCY_KEY: Final = "Idempotency-Key"
 GROUP_LENGTH_MAX: Final = 1000
 OFFSET_MAX: Final = 2**63 - 2
+EXPANSION_MAX: Final = 8
+"""Of a response as JSON, over its limit in Kafka's bytes. A schema's field names can make it any times larger."""
 
 TopicName = Annotated[str, Meta(pattern=r"^[A-Za-z0-9._-]{1,249}$")]
 
@@ -84,6 +86,12 @@ class RecordsQuery(Struct, frozen=True, forbid_unknown_fields=True):
     max_bytes: Annotated[int, Meta(ge=0)] | None = None
 
 
+class CommitQuery(Struct, frozen=True, forbid_unknown_fields=True):
+    """``async`` allows a response before the commit is done. The proxy always waits for it."""
+
+    is_async: str = field(default="", name="async")
+
+
 def consumer_endpoints(instances: Instances) -> list[Endpoint]:
     """Return the routes of these instances."""
 
@@ -125,7 +133,15 @@ def consumer_endpoints(instances: Instances) -> list[Endpoint]:
         on_instance("GET", "/assignments", _assignment, "List the assigned partitions", response=PartitionIds),
         on_instance("GET", "/records", _records, "Read records", **reading),
         on_instance("GET", "/topics/{topic}", _records_of_topic, "Subscribe to a topic and read it (v1)", **reading),
-        on_instance("POST", "/offsets", _commit, "Commit offsets", body=GroupOffsets, response=list[GroupOffset]),
+        on_instance(
+            "POST",
+            "/offsets",
+            _commit,
+            "Commit offsets",
+            body=GroupOffsets,
+            query=CommitQuery,
+            response=list[GroupOffset],
+        ),
         on_instance("GET", "/offsets", _committed, "Get committed offsets", body=PartitionIds, response=GroupOffsets),
         on_instance("POST", "/positions", _seek, "Seek to offsets", body=GroupOffsets),
         on_instance("POST", "/positions/beginning", partial(_seek_to, "beginning"), "Rewind", body=PartitionIds),
@@ -204,12 +220,12 @@ async def _records(call: Call, instance: ConsumerInstance) -> Delivery:
         records = await instance.read(number, call.caller, seconds=seconds, bytes_max=bytes_max)
     # The records may have been fetched before the user lost a permission.
     await _require_read(call, {record.topic for record in records})
-    consumed = await embed(records, embedded, call.clients.decoder)
+    consumed = await embed(records, embedded, call.clients.decoder, EXPANSION_MAX * settings[RESPONSE_BYTES])
     return Delivery(consumed, media_type, partial(instance.mark_sent, number, records[: len(consumed)]))
 
 
 async def _records_of_topic(call: Call, instance: ConsumerInstance) -> Delivery:
-    name = call.path("topic")
+    name = call.topic
     if not instance.topics:
         await _require_read(call, [name])
         await call.clients.admin.describe_topics([name])
@@ -220,6 +236,7 @@ async def _records_of_topic(call: Call, instance: ConsumerInstance) -> Delivery:
 
 
 async def _commit(call: Call, instance: ConsumerInstance) -> list[GroupOffset]:
+    call.query(CommitQuery)
     given = (await call.body(GroupOffsets)).offsets
     if given is None:
         return [GroupOffset(*partition, offset) for partition, offset in sorted((await instance.commit_sent()).items())]

@@ -3,16 +3,18 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Final, TypeVar
+from urllib.parse import parse_qsl
 
 import msgspec
 from msgspec import Struct
 from starlette.requests import Request
 from starlette.responses import Response
 
+from ottla.model.topic_names import topic_name_problem
 from ottla.rest_proxy.base_url import base_url
 from ottla.rest_proxy.buffer import Lease, RequestBuffer
 from ottla.rest_proxy.clients import Clients
-from ottla.rest_proxy.errors import http_errors
+from ottla.rest_proxy.errors import Code, http_errors
 from ottla.rest_proxy.media_types import V2_TYPES, media_type_of, negotiate
 from ottla.rest_proxy.settings import RestSettings
 from ottla.services.http import HttpError, json_response, path_value
@@ -25,6 +27,10 @@ BODY_SECONDS: Final = 60.0
 """How long a client may take to send a body."""
 PARAMETERS_BYTES_MAX: Final = 1024 * 1024
 """Of a body without records, all of which is decoded into objects."""
+
+
+class NoParameters(Struct, frozen=True, forbid_unknown_fields=True):
+    """The query of a route that has none."""
 
 
 class Proxy(Struct, frozen=True, kw_only=True):
@@ -58,6 +64,14 @@ class Call(Struct, frozen=True, kw_only=True):
         url = self.request.url
         return base_url(url.scheme, url.netloc, self.request.headers)
 
+    @property
+    def topic(self) -> str:
+        """The topic in the path. An invalid name could fail a metadata request that other requests share."""
+        name = self.path("topic")
+        if problem := topic_name_problem(name):
+            raise Code.BAD_KAFKA_REQUEST.error(problem)
+        return name
+
     def path(self, name: str) -> str:
         """Return one part of the path, decoded."""
         return path_value(self.request, name)
@@ -69,10 +83,21 @@ class Call(Struct, frozen=True, kw_only=True):
 
     def query(self, kind: type[T]) -> T:
         """Return the query parameters as a struct. Raises ``HttpError`` 400."""
+        parameters: dict[str, str] = {}
+        for name, value in self.request.query_params.multi_items():
+            if name in parameters:
+                raise HttpError(400, f"invalid query parameter: {name} is given twice")
+            parameters[name] = value
         try:
-            return msgspec.convert(dict(self.request.query_params), kind, strict=False)
+            return msgspec.convert(parameters, kind, strict=False)
         except msgspec.ValidationError as error:
             raise HttpError(400, f"invalid query parameter: {error}") from None
+
+    def query_bytes(self, name: str) -> bytes:
+        """Return a query parameter that is present, and need not be UTF-8."""
+        text = self.request.scope["query_string"].decode("latin-1")
+        parameters: dict[str, str] = dict(parse_qsl(text, keep_blank_values=True, encoding="latin-1"))
+        return parameters[name].encode("latin-1")
 
     async def body(self, kind: type[T]) -> T:
         """Return a JSON body without records as a struct; an empty one is ``{}``. Raises ``HttpError``."""
@@ -136,6 +161,8 @@ class Endpoint(Struct, frozen=True):
                 clients = await proxy.clients_for(caller)
                 with clients.in_use(), proxy.buffer.lease(caller.user_key) as lease:
                     call = Call(request=request, caller=caller, clients=clients, lease=lease, proxy=proxy)
+                    if self.query is None and self.method != "GET":
+                        call.query(NoParameters)  # Ignoring one, such as validate_only, would do what was not meant.
                     result = await self.handler(call)
             if result is None:
                 return Response(status_code=self.success)

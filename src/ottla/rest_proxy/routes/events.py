@@ -43,7 +43,7 @@ def events_endpoint(places: Places) -> Endpoint:
 
 
 async def _events(places: Places, call: Call) -> EventStream:
-    name, query = call.path("topic"), call.query(EventsQuery)
+    name, query = call.topic, call.query(EventsQuery)
     last_id = call.request.headers.get(LAST_EVENT_ID)
     start = _start(last_id or query.start)
     # The route repeats this check and the login for as long as the stream runs.

@@ -1,7 +1,6 @@
 """``GET /topics/{topic}/history``: the records of one key, and the offset that a conditional append has to expect."""
 
 from typing import Annotated, Final
-from urllib.parse import parse_qsl
 
 from msgspec import Meta, Struct
 
@@ -37,7 +36,7 @@ class KeyHistory(Struct, frozen=True, kw_only=True):
 
 
 async def _history(call: Call) -> KeyHistory:
-    name, query, key = call.path("topic"), call.query(HistoryQuery), _key_bytes(call)
+    name, query, key = call.topic, call.query(HistoryQuery), call.query_bytes("key")
     if query.latest and query.from_offset:
         raise HttpError(400, "invalid query parameter: latest cannot be combined with from_offset")
     admin = call.clients.admin
@@ -69,13 +68,6 @@ async def _history(call: Call) -> KeyHistory:
         expected_offset=latest_offset if next_offset is None else None,
         may_be_incomplete=any(map(_may_lack_records, pages)),
     )
-
-
-def _key_bytes(call: Call) -> bytes:
-    """Return the parameter ``key``, which need not be UTF-8."""
-    text = call.request.scope["query_string"].decode("latin-1")
-    parameters: dict[str, str] = dict(parse_qsl(text, keep_blank_values=True, encoding="latin-1"))
-    return parameters["key"].encode("latin-1")
 
 
 def _may_lack_records(page: KeyPage) -> bool:

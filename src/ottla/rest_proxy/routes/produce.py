@@ -5,6 +5,8 @@ from typing import Any, Final
 
 from starlette.responses import Response
 
+from ottla.model.internal_topics import INTERNAL_TOPICS
+from ottla.rest_proxy.errors import Code
 from ottla.rest_proxy.media_types import FORMATS, V2, Format
 from ottla.rest_proxy.produce.envelope import Envelope, Offsets, produce_envelope
 from ottla.rest_proxy.produce.plain import CONDITIONS, Appended, PlainOptions, produce_plain
@@ -21,7 +23,7 @@ _ENVELOPE_TYPE: Final = re.compile(rf"{re.escape(_VENDOR)}(?:\.({'|'.join(Format
 
 async def produce(call: Call) -> Response:
     _refuse_compression(call)
-    topic, partition = call.path("topic"), call.request.path_params.get("partition")
+    topic, partition = _writable_topic(call), call.request.path_params.get("partition")
     embedded = envelope_format(call.content_type)
     if embedded is None:
         return await produce_plain(call, topic, partition)
@@ -34,7 +36,7 @@ async def produce_v3(call: Call) -> Response:
     _refuse_compression(call)
     if any(name in call.request.headers for name in CONDITIONS):
         raise HttpError(400, "in the v3 API, the condition of a record is its expected_offset")
-    return await produce_records(call, (await cluster_of(call)).cluster_id, call.path("topic"))
+    return await produce_records(call, (await cluster_of(call)).cluster_id, _writable_topic(call))
 
 
 def envelope_format(content_type: str) -> Format | None:
@@ -45,6 +47,13 @@ def envelope_format(content_type: str) -> Format | None:
     if found is None:
         raise HttpError(415, f"{content_type} is not supported; the v2 API has {', '.join(FORMATS)}")
     return Format(found[1] or Format.BINARY)
+
+
+def _writable_topic(call: Call) -> str:
+    topic = call.topic
+    if topic in INTERNAL_TOPICS:
+        raise Code.BAD_KAFKA_REQUEST.error(f"only the brokers write to {topic}")
+    return topic
 
 
 def _refuse_compression(call: Call) -> None:

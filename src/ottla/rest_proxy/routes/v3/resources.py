@@ -84,7 +84,9 @@ async def cluster_of(call: Call) -> Place:
 
 
 def listing(call: Call, kind: type[ResourceT], members: Iterable[ResourceT]) -> Resources[ResourceT]:
-    return Resources(f"{kind.__struct_config__.tag}List", Page(str(call.request.url)), list(members))
+    path, query = call.request.scope["path"], call.request.url.query
+    page = Page(call.base_url + path + (f"?{query}" if query else ""))
+    return Resources(f"{kind.__struct_config__.tag}List", page, list(members))
 
 
 def one_of(members: Iterable[ResourceT], missing: str) -> ResourceT:
