@@ -4,9 +4,13 @@ import re
 from collections.abc import Callable, Mapping
 from typing import Final
 
+from ottla.masking.names import HIDDEN
+
 PROVIDERS: Final = "config.providers"
 """The setting that names the providers, and the prefix of their own settings."""
 _REFERENCE: Final = re.compile(r"\$\{(?P<provider>[\w.-]+):(?:(?P<path>[^}]*?):)?(?P<key>[^}]*?)\}")
+_USUAL_KEY: Final = re.compile(r"[\w/.][\w/.:-]*")
+_STAND_IN: Final = "providedvalue"
 
 
 def uses_providers(settings: Mapping[str, str]) -> bool:
@@ -29,9 +33,22 @@ def with_references_shown(
     settings: Mapping[str, str], mask: Callable[[Mapping[str, str]], Mapping[str, str]]
 ) -> dict[str, str]:
     """Return settings as ``mask`` shows them. A value whose only secrets are references is shown as it is."""
-    rest = {name: replace_references(value, lambda _: "") for name, value in settings.items()}
-    masked, masked_rest = mask(settings), mask(rest)
-    return {name: value if masked_rest[name] == rest[name] else masked[name] for name, value in settings.items()}
+    # Without a word in its place, ``user=${env:USER} password=x`` would have the user ``password=x``.
+    filled = {name: replace_references(value, _stand_in) for name, value in settings.items()}
+    masked, masked_filled = mask(settings), mask(filled)
+    return {
+        name: value if _literal_text(masked_filled[name]) == _literal_text(filled[name]) else masked[name]
+        for name, value in settings.items()
+    }
+
+
+def _stand_in(reference: re.Match[str]) -> str:
+    """A password may look like a reference, and so does a shell's default, ``${NAME:-password}``."""
+    return _STAND_IN if _USUAL_KEY.fullmatch(reference["key"]) else reference[0]
+
+
+def _literal_text(text: str) -> str:
+    return text.replace(_STAND_IN, "").replace(HIDDEN, "")
 
 
 def _end_of_references(text: str) -> int:
