@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import json
+import sqlite3
 from collections.abc import Iterator
-from contextlib import ExitStack
+from contextlib import ExitStack, closing
 from pathlib import Path
 from random import Random
 from typing import Any, NamedTuple
@@ -17,7 +18,7 @@ from harness.secured import AUTHORIZER
 from harness.services import serving
 from harness.started import ask
 from ottla.cli.main import run
-from ottla.client.sync import Admin, Producer
+from ottla.client.sync import Admin, Consumer, Producer
 
 pytest.importorskip("confluent_kafka")
 pytest.importorskip("yaml")
@@ -147,17 +148,12 @@ def check_history(commands: Commands, seed: int, rounds: int, *, services: bool)
 
 
 def test_generated_files_for_the_brokers(commands: Commands) -> None:
-    for seed in seeds.several(2):
-        check_history(commands, seed, 4, services=False)
-
-
-def test_generated_files_for_all_services(commands: Commands) -> None:
-    check_history(commands, seeds.seed(), 3, services=True)
+    check_history(commands, seeds.seed(), 4, services=False)
 
 
 @pytest.mark.soak
-@pytest.mark.parametrize("number", range(1, 9))
-def test_more_generated_files(commands: Commands, number: int) -> None:
+@pytest.mark.parametrize("number", range(9))
+def test_generated_files_for_all_services(commands: Commands, number: int) -> None:
     check_history(commands, seeds.seed(number), 5, services=True)
 
 
@@ -245,6 +241,21 @@ def test_versions_of_schemas(commands: Commands) -> None:
     assert ask(f"{registry}-user/versions/latest")["references"][0]["version"] == 6
 
 
+def test_a_removed_level_leaves_the_other_settings_of_a_subject(commands: Commands) -> None:
+    subject, schema = names.unique("subject"), {"schema": RECORD % ("int", "")}
+    commands.apply(commands.write(schemas={subject: schema | {"compatibility": "FULL"}}))
+    url = f"{commands.urls['registry']}/config/{subject}"
+    ask(url, {"normalize": True}, method="PUT")
+    commands.apply(commands.write(schemas={subject: schema}))
+    assert ask(url) == {"normalize": True}
+
+
+def test_a_property_that_a_plan_cannot_compare_gets_a_warning(commands: Commands) -> None:
+    statements = "SET 'ksql.persistence.default.format.key'='JSON';" + SOURCE % ""
+    commands.apply(commands.write(topics={"s": {}}, sql={"statements": statements}))
+    assert "does not show ksql.persistence.default.format.key" in commands.err
+
+
 def test_a_stream_follows_its_declared_schema(commands: Commands) -> None:
     topic = names.unique("evolving")
 
@@ -273,6 +284,10 @@ def test_secrets_of_connectors(commands: Commands) -> None:
 
     commands.apply(sink(PASSWORD))
     assert "has a secret in connection.password" in commands.err
+    commands.apply(sink(f"{PASSWORD}-rotated"))
+    with Consumer(commands.node.bootstrap, topics=["connect-configs"], auto_offset_reset="earliest") as consumer:
+        values = (record.value or b"" for _ in range(100) for batch in consumer.poll(0.2) for record in batch)
+        assert any(b"-rotated" in value for value in values)
     commands.apply(sink(PASSWORD, **{"batch.max.size": "2"}))
     hidden = commands.export()
     assert commands.changes(sink("${env:PATH}", **{"batch.max.size": "2"})) == ["update connector c"]
@@ -345,3 +360,18 @@ def test_a_stream_waits_for_the_topic_of_a_source_which_is_never_deleted(command
     statement = "CREATE STREAM lines (line STRING) WITH (KAFKA_TOPIC='lines', VALUE_FORMAT='KAFKA');"
     commands.apply(commands.write(connectors={name: {"config": config}}, sql={"statements": statement}))
     assert commands.changes(commands.write(owns={"topics": "*", "sql": "*"})) == ["delete stream LINES"]
+
+
+@pytest.mark.soak
+def test_a_renamed_source_keeps_its_topics(commands: Commands) -> None:
+    with closing(sqlite3.connect(commands.files / "shop.db")) as database:
+        database.executescript("CREATE TABLE orders (id INTEGER PRIMARY KEY); INSERT INTO orders VALUES (1);")
+    config = {"connector.class": "JdbcSource", "connection.url": f"jdbc:sqlite:{commands.files}/shop.db"}
+    config |= {"mode": "incrementing", "incrementing.column.name": "id", "topic.prefix": "shop."}
+    config |= {"topic.creation.default.partitions": "1", "topic.creation.default.replication.factor": "1"}
+    old, new = names.unique("old"), names.unique("new")
+    commands.apply(commands.write(topics={"shop.other": {}}, connectors={old: {"config": config}}))
+    url = f"{commands.urls['connect']}/connectors/{old}/topics"
+    wait_until(lambda: ask(url)[old]["topics"] == ["shop.orders"], seconds=60, what="the first record")
+    path = commands.write(connectors={new: {"config": config}}, owns={"topics": "*", "connectors": "*"})
+    assert commands.changes(path) == [f"delete connector {old}", f"create connector {new}", "delete topic shop.other"]

@@ -142,6 +142,14 @@ class Registry:
         """Remove what was set."""
         self._ask("DELETE", _scope(name, subject))
 
+    def delete_level(self, subject: str) -> None:
+        """Remove a subject's compatibility level, and keep the rest of its configuration, such as default rules."""
+        path = _scope("config", subject)
+        if self._ask("GET", path).keys() - {"compatibilityLevel"}:
+            self._ask("PUT", path, {"compatibility": None})
+        else:
+            self._ask("DELETE", path)
+
     def _ask(self, method: str, path: str, body: Any = None) -> Any:
         try:
             return self._client.ask(method, path, body)

@@ -3,7 +3,7 @@
 References such as ``${env:DB_PASSWORD}`` are sent as they are: the worker's config providers resolve them.
 """
 
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from functools import cached_property
 from typing import Final
 
@@ -27,6 +27,8 @@ class Connectors:
     def __init__(self, client: ConnectClient, declared: Manifest) -> None:
         self._client = client
         self._declared = declared
+        self._uncompared: dict[str, Settings] = {}
+        """The connectors without a change whose declared secrets the worker hides."""
 
     def export(self, findings: Findings) -> dict[str, Settings]:
         exported: dict[str, Settings] = {}
@@ -53,16 +55,33 @@ class Connectors:
     def topics_in_use(self, deleted: Collection[str]) -> set[str]:
         """Return the topics of the declared connectors, and of the others that are not ``deleted``."""
         kept = {name: config for name, config in self._live.items() if name not in deleted}
-        topics = {topic for name in kept for topic in self._client.call("GET", name, "/topics")[name]["topics"]}
-        return topics.union(*map(difference.named_topics, (*kept.values(), *self._declared.connectors.values())))
+        declared = self._declared.connectors.values()
+        # A renamed source writes the topics of the deleted one, and would lose its first records with them.
+        prefixes = tuple(config["topic.prefix"] for config in declared if config.get("topic.prefix"))
+        topics = {
+            topic
+            for name in self._live
+            for topic in self._client.call("GET", name, "/topics")[name]["topics"]
+            if name in kept or topic.startswith(prefixes)
+        }
+        return topics.union(*map(difference.named_topics, (*kept.values(), *declared)))
 
     def make(self, change: Change[Settings]) -> None:
         if change.action == "delete":
             self._client.call("DELETE", change.name)
-            return
-        secrets = Secrets(change.request, self._passwords(change.request))
+        else:
+            self._put(change.name, change.request)
+
+    def send_secrets(self, tell: Callable[[str], None]) -> None:
+        """Send the secrets that the plan could not compare. A worker restarts a connector only if one is new."""
+        for name, config in self._uncompared.items():
+            self._put(name, config)
+            tell(f"sent the secrets of connector {name}")
+
+    def _put(self, name: str, config: Settings) -> None:
+        secrets = Secrets(config, self._passwords(config))
         try:
-            self._client.call("PUT", change.name, "/config", {**change.request, "name": change.name})
+            self._client.call("PUT", name, "/config", {**config, "name": name})
         except Failure as error:
             raise type(error)(secrets.mask(error.message), error.fix) from None
 
@@ -79,8 +98,8 @@ class Connectors:
         shown = difference.shown_settings(declared, passwords)
         if plain := [key for key, value in declared.items() if shown[key] != value and HIDDEN not in value]:
             findings.warnings.append(
-                f"connector {name} has a secret in {', '.join(plain)}. A worker that hides it cannot show whether it "
-                f"has changed: {USE_REFERENCE}"
+                f"connector {name} has a secret in {', '.join(plain)}. If the worker hides it, a plan cannot compare "
+                f"it, and every apply sends it: {USE_REFERENCE}"
             )
         # Apache Kafka's workers return secrets, and would store a placeholder.
         config = restored(declared, live or {})
@@ -88,16 +107,16 @@ class Connectors:
             return
         values = self._client.validate({**config, "name": name})
         echo = {value["name"]: value["value"] for value in values}
-        change = difference.connector_change(name, config, live, echo=echo, passwords=passwords)
-        if change is None:
-            return
         errors = {value["name"]: "; ".join(value["errors"]) for value in values if value["errors"]}
         for key, value in config.items():
             if HIDDEN in value and HIDDEN not in (live or {}).get(key, ""):
                 errors[key] = PLACEHOLDER_GIVEN
         secrets = Secrets(config, passwords)
         findings.problems += [f"connector {name}: {key}: {secrets.mask(error)}" for key, error in errors.items()]
-        yield change
+        if change := difference.connector_change(name, config, live, echo=echo, passwords=passwords):
+            yield change
+        else:
+            self._uncompared[name] = config
 
     def _passwords(self, config: Settings) -> list[str]:
         """Return the settings of type PASSWORD. Those of a plugin that the worker lacks are known by their names."""

@@ -154,6 +154,8 @@ def connector_change(
     changed = [key for key in {**config, **present} if config.get(key) != present.get(key) and key not in same]
     if not changed:
         return None
+    # The definitions of a plugin's settings lack their aliases.
+    passwords = {*passwords, *(key for key, value in echo.items() if value == HIDDEN)}
     shown = shown_settings(config, passwords)
     before = None if live is None else shown_settings(live, passwords)
     return Change(

@@ -110,6 +110,8 @@ class Run:
     def apply(self, plan: Plan, wait_seconds: float, tell: Callable[[str], None]) -> Iterator[Change[Any]]:
         """Make the changes of this run's plan, and yield each one when it is made."""
         assert not plan.problems
+        if self._declared.connectors:
+            self._connectors.send_secrets(tell)
         for _, of_phase in groupby(plan.changes, key=lambda change: change.phase):
             changes: Sequence[Change[Any]] = list(of_phase)
             kind = changes[0].kind

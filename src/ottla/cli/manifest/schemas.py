@@ -69,6 +69,11 @@ def subject_change(
     # A missing version before a present one stays missing, because it would become the latest.
     first = max((position + 1 for position, version in enumerate(found) if version is not None), default=0)
     positions = tuple(range(first, len(found)))
+    findings.warnings += [
+        f"subject {name} lacks versions[{position + 1}] of the file, which cannot be registered before a later one"
+        for position in range(first)
+        if found[position] is None
+    ]
     if found and not positions and found[-1] != latest:
         findings.warnings.append(
             f"the schema of subject {name} is its version {found[-1]}, but the latest is {latest}. To return to it, "

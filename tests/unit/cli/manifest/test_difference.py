@@ -6,7 +6,8 @@ from hypothesis import strategies as st
 from ottla.cli.manifest import difference
 from ottla.cli.manifest.access import acl_changes
 from ottla.cli.manifest.changes import Findings, Phase, Plan
-from ottla.cli.manifest.model import Manifest, Topic
+from ottla.cli.manifest.model import Manifest, Schema, Subject, Topic
+from ottla.cli.manifest.schemas import subject_change
 from ottla.operations.acls import ClusterAcls
 from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import CLUSTER, AclBinding, Operation, Permission
@@ -87,3 +88,16 @@ def test_a_worker_that_returns_secrets_shows_a_change_but_not_the_secret() -> No
         "url: db://u:[hidden]@host/ -> db://u:[hidden]@host/",
         "token: ${env:A} -> ${env:B}",
     )
+
+
+def test_a_plan_hides_what_only_the_worker_knows_as_a_secret() -> None:
+    config = {"connector.class": "X", "alias": "1234"}
+    change = difference.connector_change("c", config, None, echo={"alias": "[hidden]"}, passwords=[])
+    assert change is not None
+    assert "alias: [hidden]" in change.details
+
+
+def test_a_changed_earlier_version_of_a_schema_gets_a_warning() -> None:
+    subject, findings = Subject(versions=(Schema(text='"int"', type="AVRO"),) * 2), Findings()
+    assert subject_change("s", subject, findings, found=[None, 2], latest=2, level=None) is None
+    assert "lacks versions[1]" in findings.warnings[0]

@@ -51,6 +51,7 @@ ERRORS = [
     ("toml", "quotas = [{ip = '10.0.0.1', producer_byte_rate = 1}]", "Invalid configuration key"),
     ("toml", "connectors.c.config = {name = 'd', 'connector.class' = 'X'}", "its config has the name 'd'"),
     ("toml", "sql.statements = 'DROP STREAM s;'", "sql.statements, line 1: a manifest has only CREATE"),
+    ("toml", "sql.statements = \"SET 'num.stream.threads'='4';\"", "num.stream.threads has no effect"),
     ("toml", f'sql.statements = "{STREAM}\\n{STREAM}"', "line 2: S is declared twice"),
     (
         "toml",

@@ -252,6 +252,9 @@ def _warnings(declared: Manifest, server: Server) -> Iterator[str]:
     live = {statement.key: statement for statement in server.statements}
     for statement in declared.sql:
         node, stated = statement.node, statement.stated_topic
+        uncompared = own_properties(statement.properties, server.defaults).keys() - STREAMS_PROPERTIES
+        for name in sorted(uncompared) if statement.key in live else ():
+            yield f"the server does not show {name}, so a new value holds only for new and changed statements"
         if not isinstance(node, nodes.CreateAs):
             continue
         topic = declared.topics.get(str(stated))

@@ -3,7 +3,7 @@
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from graphlib import TopologicalSorter
-from typing import Any, Final
+from typing import Any, Final, NoReturn
 
 from msgspec import Struct
 from msgspec.structs import asdict, replace
@@ -200,7 +200,7 @@ def _parse_script(script: Script, types: dict[str, DataType]) -> Iterator[Statem
                         variables |= {} if value is None else {name.lower(): value}
                     case nodes.SetProperty(name=name, value=value):
                         properties.pop(property_name(name), None)
-                        properties |= checked_properties({} if value is None else {name: value})
+                        properties |= checked_properties({} if value is None else {name: value}, warn=_refuse)
                     case nodes.CreateSource() | nodes.CreateAs() | nodes.InsertSelect() | nodes.CreateType():
                         if isinstance(node, nodes.CreateType):
                             types[node.name] = node.type
@@ -212,6 +212,10 @@ def _parse_script(script: Script, types: dict[str, DataType]) -> Iterator[Statem
                         raise SqlError(_ONLY_DEFINITIONS)
         except SqlError as error:
             raise ValueError(script.explain(str(error), written)) from None
+
+
+def _refuse(reason: str) -> NoReturn:
+    raise SqlError(reason)
 
 
 def _first_outside_parentheses(keyword: str, tokens: Sequence[Token]) -> Token:
