@@ -229,7 +229,7 @@ def test_a_config_provider_supplies_a_secret_that_no_response_shows(
     ]
     assert [status for status, _ in answers] == [400, 400, 201]
     assert "outside the provider's allowed.paths" in answers[0][1]["message"]
-    assert answers[2][1]["config"]["pin"] == "[hidden]"
+    assert answers[2][1]["config"]["pin"] == reference
     until(lambda: committed(tmp_path) == [1] * 6, "the records")
     assert {record.key for record in records_of(cluster, topic)} == {b"s3cret"}
     stored = [record.value.decode() for record in records_of(cluster, worker.settings["config.storage.topic"])]
