@@ -7,6 +7,7 @@ Behaviour:
 - acks=1 is answered after the write, or, with ``ottla.flush=always``, after the flush.
 - acks=all is answered when the high watermark has passed the records (``replication.durability``). If ``timeout_ms`` is
   over before, the answer is REQUEST_TIMED_OUT, and the records may still become visible.
+- The coordinators' topics answer INVALID_TOPIC_EXCEPTION, as in Apache Kafka except to the client id __admin_client.
 - A partition whose disks are at their reserve answers KAFKA_STORAGE_ERROR (``broker.logs.admission``).
 - After a retriable error, the later batches of that idempotent producer get NOT_ENOUGH_REPLICAS until it retries
   (``transactions.postponed``). Apache Kafka appends them if it has no state of the producer.
@@ -56,6 +57,7 @@ from ottla.broker.replicas.timeouts import Timeouts
 from ottla.broker.server.request_context import RequestContext
 from ottla.broker.server.results import NO_RESPONSE, NoResponse
 from ottla.model import TopicPartition, Uuid
+from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.net.connection import CloseConnection
 from ottla.net.deferred import Deferred
 from ottla.records.batch import TRANSACTIONAL_FLAG, BatchHeader
@@ -79,6 +81,7 @@ if TYPE_CHECKING:
     from ottla.broker.parts import Schemas
     from ottla.broker.schemas.validation import SchemaValidation
 
+ADMIN_CLIENT_ID = "__admin_client"
 # These errors do not depend on the log. The answers with all others contain the log start offset.
 WITHOUT_LOG_START = frozenset(
     (
@@ -176,6 +179,8 @@ class ProduceHandler:
                 try:
                     if run.version >= FIRST_TOPIC_ID_VERSION:
                         name = self.partitions.topic_name(topic.topic_id)
+                    if name in INTERNAL_TOPICS and context.header.client_id != ADMIN_CLIENT_ID:
+                        raise KafkaError(ErrorCode.INVALID_TOPIC_EXCEPTION, f"clients cannot write to {name}")
                     partition = self.partitions.get(name, part.index)
                     if validation is not None and validation.applies(context, partition):
                         self._append_validated(run, partition, part, result, validation)

@@ -196,6 +196,8 @@ def test_acks_0_is_silent_and_its_failure_ends_the_connection(serve, make_batch)
     [
         ({"topic": "missing"}, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
         ({"partition": 7}, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION),
+        ({"topic": "__consumer_offsets"}, ErrorCode.INVALID_TOPIC_EXCEPTION),
+        ({"topic": "__transaction_state"}, ErrorCode.INVALID_TOPIC_EXCEPTION),
         ({"acks": 5}, ErrorCode.INVALID_REQUIRED_ACKS),
     ],
 )
