@@ -317,13 +317,50 @@ def test_a_query_is_replaced_or_recomputed(commands: Commands) -> None:
     commands.wait_for_switch()
     # The reader has to give up the column first.
     path = chain(", m INT", "", "SUM(n)", "t2")
-    assert commands.changes(path) == ["recompute table T", "recompute stream F"]
+    assert commands.changes(path) == [
+        "recompute table T", "recompute stream F", "delete query of topic t2_v2", "delete topic t2_v2",
+    ]  # fmt: skip
     commands.apply(path, "--allow-losses")
     commands.wait_for_switch()
     assert commands.changes(path) == []
     assert "still writes the old results to t:" in commands.err
+    assert "t2_v2" not in commands.err
+    assert commands.topics() == {"s", "F", "F_v2", "t", "t2", "t2_v3"}
     assert commands("sql", "-o", "ndjson", "-e", "SELECT total FROM t;") == '{"TOTAL":3}\n'
     commands.export()
+
+
+def test_an_unchecked_change_is_recomputed_only_with_consent(commands: Commands) -> None:
+    topic = names.unique("unchecked")
+
+    def layout(total: str, option: str = "") -> Path:
+        statements = (
+            f"CREATE STREAM u (k STRING KEY) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='AVRO'{option});"
+            f"CREATE TABLE v WITH (VALUE_FORMAT='JSON') AS SELECT k, {total} AS n FROM u GROUP BY k;"
+        )
+        return commands.write(topics={topic: {"partitions": 1}}, sql={"statements": statements})
+
+    ask(f"{commands.urls['registry']}/subjects/{topic}-value/versions", {"schema": RECORD % ("int", "")})
+    commands.apply(layout("COUNT(*)"))
+    # The columns of a changed stream are inferred again, from a schema that the file lacks.
+    path = layout("SUM(a)", ", PARTITIONS=1")
+    assert "loss" not in commands("plan", path).replace("--allow-losses", "")
+    commands("apply", path, code=1)
+    assert "with --allow-losses" in commands.err
+    assert commands.topics() == {topic, "V"}
+    commands.apply(path, "--allow-losses")
+
+
+def test_a_plan_names_a_failed_sink(commands: Commands) -> None:
+    name = names.unique("failing")
+    config = {"connector.class": "FileStreamSink", "topics": "s", "file": str(commands.files / name)}
+    path = commands.write(topics={"s": {}}, connectors={name: {"config": config}})
+    commands.apply(path)
+    commands.produce("s")
+    status = f"{commands.urls['connect']}/connectors/{name}/status"
+    wait_until(lambda: "FAILED" in str(ask(status)), seconds=60, what="the failure", pause=0.2)
+    assert commands.changes(path) == []
+    assert f"connector {name} has failed" in commands.err
 
 
 def test_an_export_has_what_later_statements_have_changed(commands: Commands) -> None:

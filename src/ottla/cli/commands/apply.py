@@ -101,7 +101,7 @@ def apply(
         report.say_warnings(planned)
         try:
             report.check_allowed(planned, allow_losses=allow_losses)
-            report.carry_out(run, planned, made, duration_seconds(wait))
+            report.carry_out(run, planned, made, duration_seconds(wait), allow_losses=allow_losses)
         finally:
             if not is_text:
                 report.show_plan(planned, output, applied=len(made))

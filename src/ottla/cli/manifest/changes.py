@@ -31,6 +31,8 @@ class Phase(IntEnum):
     SQL = auto()
     SINKS = auto()
     """After SQL, because a sink would create a query's topic with the broker's defaults."""
+    OLD_QUERIES = auto()
+    """After the sinks, because it waits for the last recomputation."""
     OLD_TOPICS = auto()
     OLD_SCHEMAS = auto()
     RESTRICTIONS = auto()

@@ -50,6 +50,12 @@ class Connectors:
                 raise
             except Failure as error:
                 findings.problems.append(f"connector {name}: {Secrets(config).mask(error.message)}")
+        unchanged = self._declared.connectors.keys() - {change.name for change in changes}
+        for row in self._client.connectors() if unchanged else ():
+            if row.connector in unchanged and "FAILED" in (row.state, *(task.state for task in row.tasks)):
+                findings.warnings.append(
+                    f"connector {row.connector} has failed: `ottla connect status {row.connector}` shows why"
+                )
         return changes
 
     def topics_in_use(self, deleted: Collection[str]) -> set[str]:

@@ -186,6 +186,12 @@ def is_sink(config: Settings) -> bool:
     return not {"topics", "topics.regex"}.isdisjoint(config) and "mirror" not in config["connector.class"].lower()
 
 
+def sink_topics(config: Settings) -> list[str]:
+    """Return the topics that a sink reads by name; none for a source, and none that a config provider resolves."""
+    names = config.get("topics", "").split(",") if is_sink(config) else []
+    return [name.strip() for name in names if name.strip() and "${" not in name]
+
+
 def named_topics(config: Settings) -> set[str]:
     """Return the topics that a connector's configuration names, such as those of its input and its dead letters."""
     return {name.strip() for key in filter(_NAMES_TOPICS.search, config) for name in config[key].split(",")}

@@ -78,10 +78,12 @@ def check_allowed(plan: Plan, *, allow_losses: bool) -> None:
         )
 
 
-def carry_out(run: Run, plan: Plan, made: list[Change[object]], wait_seconds: float) -> None:
+def carry_out(
+    run: Run, plan: Plan, made: list[Change[object]], wait_seconds: float, *, allow_losses: bool = False
+) -> None:
     """Make the changes, add each to ``made``, and say so. After an error, say how far the plan has come."""
     try:
-        for change in run.apply(plan, wait_seconds, say):
+        for change in run.apply(plan, wait_seconds, say, allow_losses=allow_losses):
             made.append(change)
             say(f"{_DONE[change.action]} {change.kind} {change.name}")
     except BaseException:

@@ -15,6 +15,7 @@ import click
 from msgspec.structs import replace
 
 from ottla.cli.connection import DEFAULT_BOOTSTRAP, Connection
+from ottla.cli.manifest import sinks
 from ottla.cli.manifest.brokers import Brokers
 from ottla.cli.manifest.changes import Change, Findings, Phase, Plan
 from ottla.cli.manifest.model import SERVICE_OF, Manifest
@@ -88,6 +89,7 @@ class Run:
         changes: list[Change[Any]] = self._portal.run(self._brokers.plan(findings))
         existing = set(self._brokers.topic_names)
         in_use: set[str] = set()
+        in_sql: set[str] = set()
         consulted = declared.consulted_services & self._urls.keys()
         if "connect" in consulted:
             of_connectors = self._connectors.plan(findings)
@@ -98,7 +100,12 @@ class Run:
         if "sql" in consulted:
             sql = self._queries.plan(existing, findings)
             changes += sql.changes
-            in_use |= sql.topics
+            in_sql = sql.topics
+            in_use |= in_sql
+            changes += sql.cleanup
+            changed = [change.name for change in changes if change.kind == "connector"]
+            findings.warnings += sinks.unreadable_results(declared, sql.results, changed)
+        findings.warnings += sinks.missing_topics(declared, existing | in_sql)
         deletions = self._portal.run(self._brokers.plan_deletions(in_use))
         for service in sorted(declared.consulted_services - consulted) if deletions else ():
             findings.warnings.append(f"without {URL_OPTIONS[service]}, a topic is deleted even if that service uses it")
@@ -107,7 +114,9 @@ class Run:
             changes += self._subjects.plan(remaining, findings)
         return Plan.of([*changes, *deletions], findings)
 
-    def apply(self, plan: Plan, wait_seconds: float, tell: Callable[[str], None]) -> Iterator[Change[Any]]:
+    def apply(
+        self, plan: Plan, wait_seconds: float, tell: Callable[[str], None], *, allow_losses: bool = False
+    ) -> Iterator[Change[Any]]:
         """Make the changes of this run's plan, and yield each one when it is made."""
         assert not plan.problems
         if self._declared.connectors:
@@ -120,7 +129,7 @@ class Run:
                 yield from changes
             else:
                 for change in changes:
-                    self._make(change, wait_seconds, tell)
+                    self._make(change, wait_seconds, tell, allow_losses=allow_losses)
                     yield change
             if kind in _OF_BROKERS:
                 self._portal.run(self._brokers.wait_until_visible(changes))
@@ -135,9 +144,13 @@ class Run:
             sql=self._queries.export(manifest.topics, findings) if "sql" in self._urls else (),
         )
 
-    def _make(self, change: Change[Any], wait_seconds: float, tell: Callable[[str], None]) -> None:
+    def _make(
+        self, change: Change[Any], wait_seconds: float, tell: Callable[[str], None], *, allow_losses: bool
+    ) -> None:
         if change.phase is Phase.SQL:
-            self._queries.make(change, wait_seconds, tell)
+            self._queries.make(change, wait_seconds, tell, allow_losses=allow_losses)
+        elif change.phase is Phase.OLD_QUERIES:
+            self._queries.terminate_writer(change.name, wait_seconds, tell)
         elif change.kind == "subject":
             self._subjects.make(change)
         elif change.kind == "connector":

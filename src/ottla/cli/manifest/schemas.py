@@ -76,8 +76,8 @@ def subject_change(
     ]
     if found and not positions and found[-1] != latest:
         findings.warnings.append(
-            f"the schema of subject {name} is its version {found[-1]}, but the latest is {latest}. To return to it, "
-            f"delete the later versions with `ottla schema delete`"
+            f"the schema of subject {name} is its version {found[-1]}, but the latest is {latest}, which a "
+            "producer or a query may be writing: declare that one, or omit a subject that a query registers"
         )
     if not positions and level == declared.compatibility:
         return None

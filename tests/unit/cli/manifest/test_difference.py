@@ -97,6 +97,13 @@ def test_a_plan_hides_what_only_the_worker_knows_as_a_secret() -> None:
     assert "alias: [hidden]" in change.details
 
 
+def test_no_plan_advises_deleting_a_later_version() -> None:
+    subject, findings = Subject(versions=(Schema(text='"int"', type="AVRO"),)), Findings()
+    assert subject_change("s", subject, findings, found=[1], latest=2, level=None) is None
+    assert "the latest is 2" in findings.warnings[0]
+    assert "delete" not in findings.warnings[0]
+
+
 def test_a_changed_earlier_version_of_a_schema_gets_a_warning() -> None:
     subject, findings = Subject(versions=(Schema(text='"int"', type="AVRO"),) * 2), Findings()
     assert subject_change("s", subject, findings, found=[None, 2], latest=2, level=None) is None

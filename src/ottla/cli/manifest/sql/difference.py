@@ -12,15 +12,24 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.cli.manifest.changes import Action, Change, Findings, Phase
-from ottla.cli.manifest.difference import is_sink, named_topics
+from ottla.cli.manifest.difference import is_sink, sink_topics
 from ottla.cli.manifest.model import Manifest, Topic
 from ottla.cli.manifest.sql.rehearsal import Outcome, Rehearsal
 from ottla.cli.manifest.sql.server import PROCESSING_LOG, Server, is_builtin, own_properties
-from ottla.cli.manifest.sql.statements import Statement, in_dependency_order, is_same, quoted, without_options
+from ottla.cli.manifest.sql.statements import (
+    Statement,
+    in_dependency_order,
+    is_same,
+    literal,
+    names_other_topic,
+    quoted,
+    without_options,
+)
 from ottla.masking.statements import masked_statements
 from ottla.sql.errors import SqlError
 from ottla.sql.metastore.options import topic_options
 from ottla.sql.parser import statement_ast as nodes
+from ottla.sql.plan.relation import Relation
 from ottla.sql.properties import STREAMS_PROPERTIES
 
 _OLD_RESULTS: Final = "keep getting the old results until you move them to the new topics"
@@ -30,7 +39,7 @@ class SqlRequest(Struct, frozen=True, kw_only=True):
     text: str
     properties: Mapping[str, str] = {}
     fallback: str | None = None
-    """The RECOMPUTE to send if the server refuses ``text`` and advises that."""
+    """The RECOMPUTE to send if the server refuses ``text`` and advises that, and the user allows losses."""
     waits_for_connector: bool = False
     """The topic, or the schema of its records, may appear only when a source connector has started."""
 
@@ -40,6 +49,10 @@ class SqlPlan(Struct, frozen=True, kw_only=True):
 
     changes: list[Change[SqlRequest]]
     topics: set[str]
+    results: list[Relation]
+    """What queries write afterwards, as far as that is known."""
+    cleanup: list[Change[None]]
+    """Removes the results that one recomputation of this plan creates, and a later one replaces."""
 
 
 def plan_sql(declared: Manifest, server: Server, topics: Collection[str], findings: Findings) -> SqlPlan:
@@ -47,9 +60,15 @@ def plan_sql(declared: Manifest, server: Server, topics: Collection[str], findin
     planner = _Planner(declared, server, topics, findings)
     changes = planner.changes()
     findings.warnings += _warnings(declared, server)
+    findings.warnings += _moved_topics(declared, server, planner.current)
     in_use = {topic for statement in planner.current.values() for topic in statement.topics}
     in_use |= {query.topic for query in server.replaced if ("relation", query.name) in planner.current}
-    return SqlPlan(changes=changes, topics=in_use | planner.old_topics)
+    return SqlPlan(
+        changes=changes,
+        topics=in_use | planner.old_topics,
+        results=planner.rehearsal.results(),
+        cleanup=[change for topic in reversed(planner.interim_topics) for change in _cleanup(topic)],
+    )
 
 
 def exported_statements(server: Server, topics: Mapping[str, Topic], findings: Findings) -> tuple[Statement, ...]:
@@ -81,10 +100,12 @@ class _Planner:
         self._server = server
         self._topics = topics
         self._findings = findings
-        self._rehearsal = Rehearsal(server, topics, declared.schemas)
+        self.rehearsal = Rehearsal(server, topics, declared.schemas)
         self._has_source_connector = not all(map(is_sink, declared.connectors.values()))
         self.current = {statement.key: statement for statement in server.statements}
         self.old_topics: set[str] = set()
+        self.interim_topics: list[str] = []
+        self._new_topics: set[str] = set()
 
     def changes(self) -> list[Change[SqlRequest]]:
         wanted = {statement.key for statement in self._declared.sql}
@@ -94,6 +115,8 @@ class _Planner:
         while True:
             refused: list[tuple[Statement, SqlError]] = []
             for statement in pending:
+                if statement.key in wanted and not self._differs(statement):
+                    continue  # The recomputation of its source has moved it to the topic that it names.
                 try:
                     changes.append(self._define(statement) if statement.key in wanted else self._remove(statement))
                 except SqlError as error:
@@ -108,6 +131,7 @@ class _Planner:
             place = f"{statement.place}: " if statement.place else ""
             reason = str(refusal).partition(": ")[2] if refusal.at else str(refusal)
             self._findings.problems.append(f"{place}{statement.kind} {statement.node.name}: {reason}")
+        self._findings.warnings += filter(None, map(self._unreachable_columns, self._declared.sql))
         return changes
 
     def _is_unwanted(self, live: Statement) -> bool:
@@ -134,13 +158,32 @@ class _Planner:
 
     def _new_columns(self, statement: Statement, live: Statement) -> list[str]:
         """Return the columns that the declared schema has gained since the server inferred those of a statement."""
-        try:
-            columns = self._rehearsal.columns_from_schemas(statement) or ()
-        except SqlError:
-            return []
-        names = [column.name for column in columns]
+        names = self._schema_columns(statement)
         has_all_present = names[: len(live.columns)] == [column.name for column in live.columns]
         return names[len(live.columns) :] if has_all_present and not statement.is_read_only else []
+
+    def _unreachable_columns(self, statement: Statement) -> str | None:
+        """Return a warning if the declared schema has fields that a stream or table has not got, and will not get."""
+        live = self.current.get(statement.key)
+        if live is None or not live.columns or self._new_columns(statement, live):
+            return None
+        present = [column.name for column in live.columns]
+        missing = ", ".join(name for name in self._schema_columns(statement) if name not in present)
+        if not missing:
+            return None
+        problem = f"{statement.kind} {statement.node.name} does not get {missing} from its schema"
+        if statement.is_read_only:
+            return f"{problem}, because a SOURCE {statement.kind} cannot be changed: drop it, and apply the file again"
+        return (
+            f"{problem}, because columns can only be added at the end: put new fields last in the schema, or list the "
+            f"columns in the statement, beginning with {', '.join(present)}"
+        )
+
+    def _schema_columns(self, statement: Statement) -> list[str]:
+        try:
+            return [column.name for column in self.rehearsal.columns_from_schemas(statement) or ()]
+        except SqlError:
+            return []
 
     def _define(self, statement: Statement) -> Change[SqlRequest]:
         node, live = statement.node, self.current.get(statement.key)
@@ -150,10 +193,12 @@ class _Planner:
             if ("relation", name) not in self.current and name not in (*self._server.unreadable, PROCESSING_LOG):
                 raise SqlError(f"unknown stream or table {name!r}: neither the file nor the server has it")
         waits = self._check_topic(statement)
-        outcome = self._rehearsal.define(statement, exists=exists)
+        outcome = self.rehearsal.define(statement, exists=exists)
+        if outcome.way == "unchecked" and live and live.query_id and names_other_topic(statement, live):
+            outcome = Outcome(way="recompute", reason="its topic changes", old_topics=(str(live.topic),))
         keeps_topic = live is not None and outcome.way != "recompute"
         self.current[statement.key] = replace(statement, topic=live.topic if live and keeps_topic else None)
-        self.old_topics.update(outcome.old_topics)
+        self._move(outcome)
         self._findings.warnings += [f"{statement.kind} {node.name}: {warning}" for warning in outcome.warnings]
         action: Action = "recompute" if outcome.way == "recompute" else "update" if exists else "create"
         request, losses = _request(statement, outcome, exists=exists)
@@ -163,6 +208,10 @@ class _Planner:
             details.append(f"new columns from its schema: {', '.join(columns)}")
         if outcome.way == "unchecked":
             details.append("only the server can check this statement, when it is applied")
+        if request.fallback is not None:
+            details.append(
+                "if the query cannot resume from its state, apply stops, or with --allow-losses recomputes it"
+            )
         return Change(
             phase=Phase.SQL,
             action=action,
@@ -172,6 +221,16 @@ class _Planner:
             details=(*details, *filter(None, [outcome.reason])),
             losses=losses,
         )
+
+    def _move(self, outcome: Outcome) -> None:
+        """Note the topics of a recomputation, which moves the dependants too."""
+        self.old_topics.update(outcome.old_topics)
+        self.interim_topics += [topic for topic in outcome.old_topics if topic in self._new_topics]
+        for name, topic in outcome.new_topics.items():
+            if (moved := self.current.get(("relation", name))) is not None:
+                self.current[moved.key] = replace(moved, topic=topic)
+            if topic not in self._declared.topics:
+                self._new_topics.add(topic)
 
     def _check_topic(self, statement: Statement) -> bool:
         """Raise ``SqlError`` if the server would refuse the topic. Return True if a connector may be needed first."""
@@ -186,14 +245,14 @@ class _Planner:
         is_missing = not (is_written or name in self._topics or name in self._declared.topics)
         if is_missing and "PARTITIONS" not in node.options and not self._has_source_connector:
             raise SqlError(f"topic {name!r} does not exist: declare it under topics")
-        return self._has_source_connector and (is_missing or self._rehearsal.has_unknown_columns(statement))
+        return self._has_source_connector and (is_missing or self.rehearsal.has_unknown_columns(statement))
 
     def _remove(self, statement: Statement) -> Change[SqlRequest]:
         name = statement.node.name
         users = sorted({other.node.name for other in self.current.values() if name in other.needs})
         if statement.key[0] == "relation" and users:
             raise SqlError(f"the file owns it and does not declare it, but it is used by {', '.join(users)}")
-        self._rehearsal.remove(statement)
+        self.rehearsal.remove(statement)
         del self.current[statement.key]
         text = f"DROP {statement.kind.upper()} {quoted(name)};"
         losses = ["Its definition is deleted."]
@@ -226,9 +285,15 @@ def _request(statement: Statement, outcome: Outcome, *, exists: bool) -> tuple[S
         return SqlRequest(text=statement.with_verb("RECOMPUTE")), (loss,)
     text = statement.with_verb("CREATE OR REPLACE")
     if outcome.way == "unchecked" and isinstance(node, nodes.CreateAs):
-        loss = f"If the query cannot resume from its state, it is recomputed. Then consumers and sinks {_OLD_RESULTS}."
-        return SqlRequest(text=text, fallback=statement.with_verb("RECOMPUTE")), (loss,)
+        return SqlRequest(text=text, fallback=statement.with_verb("RECOMPUTE")), ()
     return SqlRequest(text=text), ()
+
+
+def _cleanup(topic: str) -> Iterator[Change[None]]:
+    """RECOMPUTE takes one new statement, so a dependant that changes too is computed twice."""
+    details = ("it has only the results between two recomputations of this plan",)
+    for phase, kind in ((Phase.OLD_QUERIES, "query of topic"), (Phase.OLD_TOPICS, "topic")):
+        yield Change(phase=phase, action="delete", kind=kind, name=topic, request=None, details=details)
 
 
 def _contradicted_options(node: nodes.CreateSource | nodes.CreateAs, topic: Topic | None) -> list[str]:
@@ -265,12 +330,35 @@ def _warnings(declared: Manifest, server: Server) -> Iterator[str]:
             continue
         if present.query_id is None and isinstance(present.node, nodes.CreateAs):
             yield f"the query of {node.name} was terminated: to start it again, run RECOMPUTE {node.kind} {node.name}"
-        for name, config in declared.connectors.items():
-            if present.topic != stated and is_sink(config) and stated in named_topics(config):
-                yield f"connector {name} reads {stated}, but a recomputation has moved {node.name} to {present.topic}"
     for query in server.replaced:
         if any(statement.node.name == query.name for statement in declared.sql):
             yield f"{query.id} still writes the old results to {query.topic}: when nothing reads them, TERMINATE it"
+    for statement in declared.sql:
+        if statement.key in live and (query_id := live[statement.key].query_id) in server.failed:
+            yield f"the query of {statement.node.name} has failed: run EXPLAIN {query_id} to see why"
+
+
+def _moved_topics(declared: Manifest, server: Server, after: Mapping[tuple[str, str], Statement]) -> Iterator[str]:
+    """Yield where the file does not follow the recomputations, the earlier ones and those of this plan."""
+    before = {statement.key: statement.topic for statement in server.statements}
+    for statement in declared.sql:
+        if not isinstance(statement.node, nodes.CreateAs) or statement.key not in after:
+            continue
+        result, name, stated = after[statement.key], statement.node.name, statement.stated_topic
+        if names_other_topic(statement, result):
+            continue  # Its change is refused.
+        topic = result.topic or stated
+        verb = "has moved" if before.get(statement.key) == topic else "moves"
+        if topic != stated:
+            yield (
+                f"a recomputation {verb} {name} to topic {topic}, but on a new cluster its statement writes {stated}: "
+                f"give it KAFKA_TOPIC={literal(topic)}"
+            )
+        left = {stated, before.get(statement.key), *(query.topic for query in server.replaced if query.name == name)}
+        for connector, config in declared.connectors.items():
+            for read in sink_topics(config):
+                if read in left and read != topic:
+                    yield f"connector {connector} reads {read}, but a recomputation {verb} {name} to {topic}"
 
 
 def _one_line(text: str) -> str:

@@ -7,6 +7,7 @@ knows its users' functions and the schemas that are not declared, so a statement
 import re
 from collections.abc import Collection, Mapping
 from contextlib import suppress
+from copy import copy
 from itertools import count
 from typing import Final, Literal
 
@@ -21,7 +22,7 @@ from ottla.formats.registry_client import RegisteredSchema
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.layout import uses_registry
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.compatibility import replacement_warnings
+from ottla.sql.metastore.compatibility import RECOMPUTE_INSTEAD, replacement_warnings
 from ottla.sql.metastore.inference import registered_part
 from ottla.sql.metastore.recomputation import resolve_recompute, switch_to
 from ottla.sql.metastore.resolution import Request, resolve
@@ -29,7 +30,7 @@ from ottla.sql.metastore.with_clause import SOURCE_PROPERTIES, check_properties,
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.data_types import parse_data_type
 from ottla.sql.plan.commands import Change
-from ottla.sql.plan.relation import Column, Format
+from ottla.sql.plan.relation import Column, Format, Relation
 
 _PARTS: Final[tuple[Part, ...]] = ("key", "value")
 _SCHEMA_TYPES: Final = {"AVRO": "AVRO", "JSON_SR": "JSON"}
@@ -45,12 +46,19 @@ class Outcome(Struct, frozen=True, kw_only=True):
     """Why a recomputation is needed."""
     old_topics: tuple[str, ...] = ()
     """Those that a recomputation leaves."""
+    new_topics: Mapping[str, str] = {}
+    """Those to which it moves, by the name of the stream or table."""
     warnings: tuple[str, ...] = ()
 
 
 def needs_recomputation(message: str) -> bool:
     """Return True if this refusal of CREATE OR REPLACE advises RECOMPUTE."""
     return "write RECOMPUTE" in message
+
+
+def recomputation_reason(message: str) -> str:
+    """Return such a refusal without its advice, which is for the author of CREATE OR REPLACE."""
+    return message.partition(RECOMPUTE_INSTEAD)[0].removesuffix("; or ").removesuffix(": ")
 
 
 class Rehearsal:
@@ -70,6 +78,10 @@ class Rehearsal:
         for statement in in_dependency_order(server.statements):
             with suppress(SqlError):
                 self._replay(statement)
+
+    def results(self) -> list[Relation]:
+        """Return the streams and tables that queries write, except those that are not checked."""
+        return [each.relation for name, each in self._catalog.definitions.items() if self._catalog.written_by(name)]
 
     def has_unknown_columns(self, statement: Statement) -> bool:
         """Return True if the server will infer columns from something other than a declared schema."""
@@ -147,9 +159,26 @@ class Rehearsal:
             return
         change = self._resolve(statement, node)
         assert change.definition is not None
+        selected = {column.name for column in change.definition.relation.columns}
+        if later := selected.difference(column.name for column in statement.columns):
+            change = self._resolve(statement, node, self._before_columns(later, statement.needs))
+            assert change.definition is not None
         if set(change.definition.relation.columns) == set(statement.columns):
             renamed = {str(statement.stated_topic): change.definition.relation.topic}
             self._catalog.apply(replace(change, definition=replace(change.definition, renamed_topics=renamed)))
+
+    def _before_columns(self, selected: Collection[str], sources: Collection[str]) -> Catalog:
+        """Return the catalog before sources gained the last columns that ``*`` selects now. A join prefixes them."""
+        earlier = copy(self._catalog)
+        earlier.definitions = dict(earlier.definitions)
+        for name in sources:
+            definition = earlier.definitions[name]
+            columns = list(definition.relation.columns)
+            while columns and any(f"_{each}".endswith(f"_{columns[-1].name}") for each in selected):
+                columns.pop()
+            relation = replace(definition.relation, columns=tuple(columns))
+            earlier.definitions[name] = replace(definition, relation=relation)
+        return earlier
 
     def _create(self, statement: Statement) -> Outcome:
         change = self._resolve(statement, statement.node)
@@ -166,7 +195,7 @@ class Rehearsal:
             change = self._resolve(statement, replace(node, or_replace=True, if_not_exists=False))
         except SqlError as error:
             if isinstance(node, nodes.CreateAs) and needs_recomputation(str(error)):
-                return self._recompute(statement, node, reason=str(error).partition(": write RECOMPUTE")[0])
+                return self._recompute(statement, node, reason=recomputation_reason(str(error)))
             raise
         self._catalog.apply(change)
         if change.query is None or old is None:
@@ -185,7 +214,8 @@ class Rehearsal:
         switch = switch_to(change.recomputation.id, catalog)
         assert switch is not None
         catalog.apply(switch)
-        return Outcome(way="recompute", reason=reason, old_topics=old_topics)
+        new_topics = {name: catalog.find(name).topic for name in change.recomputation.names}
+        return Outcome(way="recompute", reason=reason, old_topics=old_topics, new_topics=new_topics)
 
     def _unchecked(self, statement: Statement) -> Outcome:
         """Forget what a statement defines, so that those which read it are not checked either."""
@@ -193,9 +223,9 @@ class Rehearsal:
             self.remove(statement)
         return Outcome(way="unchecked")
 
-    def _resolve(self, statement: Statement, node: nodes.Statement) -> Change:
+    def _resolve(self, statement: Statement, node: nodes.Statement, catalog: Catalog | None = None) -> Change:
         request = Request(nodes.Parsed(node, statement.text), self._properties(statement))
-        return resolve(request, self._catalog, next(self._numbers))
+        return resolve(request, catalog or self._catalog, next(self._numbers))
 
     def _properties(self, statement: Statement) -> dict[str, str]:
         return {**self._server.defaults, **statement.properties}

@@ -38,6 +38,8 @@ class Server(Struct, frozen=True, kw_only=True):
     unreadable: tuple[str, ...] = ()
     """The streams and tables whose statements are hidden from the user, or use a type that was dropped."""
     replaced: tuple[ReplacedQuery, ...] = ()
+    failed: frozenset[str] = frozenset()
+    """The ids of the queries in the state ERROR."""
     defaults: Mapping[str, str] = {}
     """The properties that the server's own settings give to all statements."""
     functions: frozenset[str] = frozenset()
@@ -69,6 +71,7 @@ def server_of(entities: Sequence[Entity]) -> Server:
             for query in queries
             if _is_replaced(query, queries)
         ),
+        failed=frozenset(query["id"] for query in queries if query.get("state") == "ERROR"),
         defaults=defaults,
         functions=frozenset(function["name"].upper() for function in functions["functions"]),
     )

@@ -1,5 +1,6 @@
 """The statements that a manifest may declare. Two are equal if their syntax trees are, whatever their spelling."""
 
+import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from decimal import Decimal
 from graphlib import TopologicalSorter
@@ -153,11 +154,23 @@ def is_same(declared: Statement, live: Statement) -> bool:
         and wanted.columns == live.columns
     ):
         present = replace(present, columns=live.columns)
-    names_topic = "KAFKA_TOPIC" in wanted.options or "KAFKA_TOPIC" in present.options
-    if names_topic and declared.stated_topic not in (live.topic, live.stated_topic):
+    if names_other_topic(declared, live):
         return False
     ignored = ["KAFKA_TOPIC", *(name for name in _OF_NEW_TOPICS if name not in wanted.options)]
     return fingerprint(without_options(wanted, ignored)) == fingerprint(without_options(present, ignored))
+
+
+def names_other_topic(declared: Statement, live: Statement) -> bool:
+    """Return True unless a statement names the server's topic, or one that recomputations have moved it from."""
+    if isinstance(declared.node, nodes.CreateType) or isinstance(live.node, nodes.CreateType):
+        return False
+    if "KAFKA_TOPIC" not in declared.node.options | live.node.options:
+        return False
+    version = re.compile(rf"{re.escape(str(live.stated_topic))}_v(\d+)")
+    named, present = version.fullmatch(str(declared.stated_topic)), version.fullmatch(str(live.topic))
+    if named and present:
+        return int(named[1]) > int(present[1])
+    return declared.stated_topic not in (live.topic, live.stated_topic)
 
 
 def fingerprint(part: Any) -> object:
