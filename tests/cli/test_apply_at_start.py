@@ -64,6 +64,7 @@ def test_a_secured_cluster_with_a_service(tmp_path: Path) -> None:
         lines = [first_line(process, seconds=120).partition("=")[0] for _ in range(3)]
         assert lines == ["ready bootstrap", "ready registry", "ready apply"], (tmp_path / "log").read_text()
         exported = Ottla("", tmp_path)("export").stdout.decode()
+    assert "authentication failed" not in (tmp_path / "log").read_text()
     for part in ("replicas = 2", "[schemas.orders-value]", 'user = "web"'):
         assert part in exported
 

@@ -46,7 +46,6 @@ pk = {{ mode = "record_key", fields = "shop" }}
 auto.create = true
 "key.converter" = "StringConverter"
 "value.converter" = "AvroConverter"
-"value.converter.schema.registry.url" = "{registry}"
 
 [[sql]]
 statements = '''
@@ -72,10 +71,7 @@ def test_a_pipeline_starts_from_its_file_and_changes_while_it_runs(tmp_path: Pat
         database.execute("INSERT INTO orders VALUES (1, 'a', 1), (2, 'a', 5), (3, 'a', 7)")
 
         def declare(least: int, total: str, topic: str) -> str:
-            registry = f"http://127.0.0.1:{registry_port}"
-            path.write_text(
-                MANIFEST.format(port=postgres.port, registry=registry, least=least, total=total, topic=topic)
-            )
+            path.write_text(MANIFEST.format(port=postgres.port, least=least, total=total, topic=topic))
             return str(path)
 
         def wait_for(table: str, total: int) -> None:

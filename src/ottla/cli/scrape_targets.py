@@ -13,8 +13,9 @@ from msgspec import Struct
 
 from ottla.cli.output.printing import say
 from ottla.cli.service_login import ServiceLogin, service_login
-from ottla.config.local_security import ADMIN, PASSWORD_FILE
+from ottla.config.local_security import PASSWORD_FILE
 from ottla.monitoring.prometheus import ScrapeAccess
+from ottla.security.local_users import ADMIN
 
 
 class AccessOptions(Struct, frozen=True, kw_only=True):

@@ -9,11 +9,10 @@ from typing import Final, Literal
 
 from ottla.config.authorization import STANDARD_AUTHORIZER
 from ottla.config.key import ConfigError
+from ottla.security.local_users import ADMIN, NODE
 
 SaslProtocol = Literal["SASL_SSL", "SASL_PLAINTEXT"]
 
-ADMIN: Final = "admin"
-NODE: Final = "node"
 PASSWORD_FILE: Final = "admin.password"  # noqa: S105 - the name of a file
 MECHANISMS: Final = "PLAIN,SCRAM-SHA-256,SCRAM-SHA-512"
 PLAIN_LOGIN: Final = "org.apache.kafka.common.security.plain.PlainLoginModule required"

@@ -59,7 +59,7 @@ class Connect:
         self.quotas = ClusterQuotas("connect", settings.clients, quotas, applies_quotas=bool(settings.security.methods))
         self.log_levels = LogLevels()
         self.authors = Authors(settings.clients)
-        self.configs = Configs(self._config_changed, settings.restrictions)
+        self.configs = Configs(self._config_changed, settings.restrictions, settings.registry_url)
         self.offsets, self.statuses = Offsets(), Statuses()
         self.sink_offsets = SinkOffsetKeeper(settings, self.configs)
         self._config_driver = _driver(self.configs, settings.configs_topic, settings)

@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING, cast, get_args
 import click
 
 from ottla.cli.calls.acl_arguments import parse_acls
-from ottla.config.local_security import ADMIN, NODE, SaslProtocol, client_settings, node_settings, refuse_reserved
+from ottla.config.local_security import SaslProtocol, client_settings, node_settings, refuse_reserved
 from ottla.operations.acls import create_acls, delete_acls, list_acls
 from ottla.security.acls.model import Permission
+from ottla.security.local_users import ADMIN, NODE
 
 if TYPE_CHECKING:
     from ottla.client import Admin

@@ -162,7 +162,8 @@ def _existing(connection: Connection, name: str, wanted: Sequence[str]) -> list[
     existing = [row.mechanism for row in run_client(_credentials(connection, name))]
     missing = [mechanism for mechanism in wanted if mechanism not in existing]
     if missing or not existing:
-        from ottla.config.local_security import ADMIN, PASSWORD_FILE
+        from ottla.config.local_security import PASSWORD_FILE
+        from ottla.security.local_users import ADMIN
 
         hint = "`ottla user list` lists the users."
         if name == ADMIN and not existing:

@@ -3,6 +3,7 @@
 from collections.abc import Mapping
 from typing import TYPE_CHECKING, Final
 
+from ottla.cli.launch.services_process import CONVERTER_REGISTRY
 from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.authentication import ListenerSettings, node_login
 from ottla.config.definitions import SERVICES_CLIENT_PREFIX
@@ -30,8 +31,6 @@ if TYPE_CHECKING:
     from ottla.config.broker import BrokerConfig
 
 TLS_ENABLE: Final = "ottla.services.tls.enable"
-_CONVERTER_REGISTRY: Final = "ottla.converter.registry."
-"""Connect's module for it takes too long to import at a start."""
 
 
 def secured_settings(config: "BrokerConfig") -> dict[str, str]:
@@ -92,10 +91,10 @@ def registry_login(settings: Mapping[str, str]) -> dict[str, str]:
 
 def with_converter_registry(connect: Mapping[str, str], settings: Mapping[str, str], url: str) -> dict[str, str]:
     """Return Connect's settings with those by which converters reach the registry of this process, at ``url``."""
-    if any(key.startswith(_CONVERTER_REGISTRY) for key in connect):
+    if any(key.startswith(CONVERTER_REGISTRY) for key in connect):
         return dict(connect)
     client = _without_prefix(registry_tls(settings) | registry_login(settings), "schema.registry.") | {"url": url}
-    return {_CONVERTER_REGISTRY + key: value for key, value in client.items()} | dict(connect)
+    return {CONVERTER_REGISTRY + key: value for key, value in client.items()} | dict(connect)
 
 
 def broker_registry_client(settings: Mapping[str, str], given: Mapping[str, str]) -> dict[str, str]:

@@ -14,6 +14,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.cli.launch.services_process import (
+    CONVERTER_REGISTRY,
     EVERYWHERE,
     REGISTRY_URL,
     SERVICES,
@@ -294,10 +295,8 @@ def start_services(
     own_settings = _reached_at(host, sockets, own_settings) if in_container else own_settings
     if "registry" in sockets:
         config[REGISTRY_URL] = addresses["registry"]
-        if "connect" in sockets and "security.protocol" in config:
-            from ottla.cli.launch.embedded_security import with_converter_registry
-
-            own_settings["connect"] = with_converter_registry(own_settings["connect"], config, addresses["registry"])
+        if "connect" in sockets:
+            own_settings["connect"] = _with_registry(own_settings["connect"], config)
     if "connect" in sockets:
         own_settings["sql"] = {SQL_CONNECT_URL: addresses["connect"], **own_settings.get("sql", {})}
     own_settings["console"] = _with_addresses(own_settings.get("console", {}), addresses)
@@ -325,6 +324,15 @@ def start_services(
     for name, address in addresses.items():
         print(f"ready {name}={address}", flush=True)  # noqa: T201
     return process
+
+
+def _with_registry(connect: Mapping[str, str], config: Mapping[str, str]) -> dict[str, str]:
+    """Return Connect's settings, in which the registry of this process is the default of converters."""
+    if "security.protocol" not in config:
+        return {f"{CONVERTER_REGISTRY}url": config[REGISTRY_URL], **connect}
+    from ottla.cli.launch.embedded_security import with_converter_registry
+
+    return with_converter_registry(connect, config, config[REGISTRY_URL])
 
 
 def _reached_at(

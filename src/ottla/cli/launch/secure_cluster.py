@@ -27,16 +27,10 @@ from ottla.cli.output.printing import say
 from ottla.cli.service_login import CONNECT_URL, METRICS_URL, SQL_URL
 from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.broker import BrokerConfig
-from ottla.config.local_security import (
-    ADMIN,
-    PASSWORD_FILE,
-    PLAIN_LOGIN,
-    client_settings,
-    node_settings,
-    token_settings,
-)
+from ottla.config.local_security import PASSWORD_FILE, PLAIN_LOGIN, client_settings, node_settings, token_settings
 from ottla.config.sources import Settings
 from ottla.runtime.private_files import private_mode, write_private
+from ottla.security.local_users import ADMIN
 
 try:
     from ottla.runtime.tls.authority import CA_FILE, ensure_certificates, store_settings

@@ -32,6 +32,8 @@ DEFAULT_HOST: Final = "127.0.0.1"
 EVERYWHERE: Final = ("0.0.0.0", "::", "")  # noqa: S104 - compared with
 BACKLOG: Final = 128
 REGISTRY_URL: Final = "schema.registry.url"
+CONVERTER_REGISTRY: Final = "ottla.converter.registry."
+"""Connect's module for it takes too long to import at a start."""
 SQL_LISTENER: Final = "ksql.advertised.listener"
 REGISTRY_USERS: Final = ("sql", "console", "rest")
 """The services that read values themselves; the clients of the others do not know the registry's settings."""

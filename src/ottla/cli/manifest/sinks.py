@@ -69,5 +69,5 @@ def _may_read(config: Settings, key: str, written: str) -> bool:
 def _fitting_settings(key: str, written: str) -> str:
     if written not in _CONVERTERS:
         return f"{key} to that of the column's type, such as StringConverter"
-    further = "schemas.enable=false" if written == "JSON" else "schema.registry.url"
-    return f"{key}={_CONVERTERS[written]} and {key}.{further}"
+    plain = f" and {key}.schemas.enable=false" if written == "JSON" else ""
+    return f"{key}={_CONVERTERS[written]}{plain}"

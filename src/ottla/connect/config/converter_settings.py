@@ -25,6 +25,17 @@ def registry_defaults(settings: Mapping[str, str]) -> Mapping[str, str]:
     return settings
 
 
+def with_registry_url(config: Mapping[str, str], url: str | None) -> dict[str, str]:
+    """Return a connector's configuration with ``url`` for each of Confluent's converters that names no registry."""
+    added = {}
+    for name in CONVERTER_PREFIXES:
+        plugin = CONVERTERS.find(config[name]) if url and config.get(name) else None
+        is_confluent = plugin is not None and plugin.class_name.startswith("io.confluent.")
+        if url and is_confluent and f"{name}.url" not in config:
+            added[f"{name}.schema.registry.url"] = url
+    return added | dict(config)
+
+
 def with_registry_defaults(config: dict[str, str], registry: Mapping[str, str]) -> dict[str, str]:
     """Return a connector's configuration with the settings of ``registry`` for each converter that uses only it.
 

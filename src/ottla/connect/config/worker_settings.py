@@ -18,6 +18,7 @@ from ottla.connect.config.converter_settings import (
     registry_defaults,
     with_own_login,
     with_registry_defaults,
+    with_registry_url,
 )
 from ottla.connect.config.providers import ConfigProviders
 from ottla.connect.config.teams import TEAM_PREFIX, TEAMS, Shared, check_team_names, parse_teams, without_credentials
@@ -94,7 +95,7 @@ SETTINGS: Final = Definition(
         *CONVERTER_SETTINGS,
         CONVERTER_REGISTRY_FAMILY := family(
             f"{CONVERTER_REGISTRY}*",
-            "A schema registry's `url`, and the `ssl.*` and credentials of all converters that use it and have none.",
+            "The `url` for converters that name no registry, and the `ssl.*` and credentials of all that use it.",
         ),
         family("producer.*", "Client settings for the producers of sources."),
         family("consumer.*", "Client settings for the consumers of sinks."),
@@ -181,6 +182,11 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
     warnings: tuple[str, ...] = ()
     """About settings that are accepted but not used."""
 
+    @property
+    def registry_url(self) -> str | None:
+        """The registry of the converters that name none."""
+        return self.converter_registry.get("url")
+
     def of_team(self, name: str | None) -> "WorkerSettings":
         """Return the settings for a team's connectors, which have no credentials; for None, those of administrators."""
         if name is None:
@@ -207,7 +213,7 @@ class WorkerSettings(Struct, frozen=True, kw_only=True):
         registry = self.converter_registry
         if self.registry_needs_login:
             registry = with_own_login(registry, config)
-        return with_registry_defaults(inherited | config, registry)
+        return with_registry_defaults(with_registry_url(inherited | config, self.registry_url), registry)
 
 
 def worker_settings(config: Mapping[str, Any]) -> WorkerSettings:

@@ -6,6 +6,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 
 from ottla.connect.config.connector_config import ConnectorPlugin, definition_of, problems
+from ottla.connect.config.converter_settings import with_registry_url
 from ottla.connect.config.worker_settings import WorkerSettings
 from ottla.connect.connectors import CONNECTORS
 from ottla.connect.converters import CONVERTERS
@@ -63,7 +64,8 @@ class PluginsApi:
     async def validate(self, request: Request) -> Response:
         plugin, config = await _read_config(request)
         settings = await self._settings_for(request, config.get("name", ""))
-        errors = problems({"name": ""} | self._with_secrets(config), settings.restrictions)
+        completed = with_registry_url(self._with_secrets(config), settings.registry_url)
+        errors = problems({"name": ""} | completed, settings.restrictions)
         return json_response(config_infos(plugin, config, errors, settings.restrictions.team))
 
     async def check(self, request: Request) -> Response:
@@ -71,7 +73,7 @@ class PluginsApi:
         connect = self._connect
         plugin, config = await _read_config(request)
         settings = await self._settings_for(request, config.get("name", plugin.simple_name))
-        config = {"name": plugin.simple_name} | self._with_secrets(config)
+        config = {"name": plugin.simple_name} | with_registry_url(self._with_secrets(config), settings.registry_url)
         connect.configs.validate(config)
         if not hasattr(plugin.load(), "preflight"):
             return json_response(PreflightReport(checked=False))

@@ -21,6 +21,7 @@ from ottla.connect.config.connector_config import (
     stored_secret_keys,
     task_count,
 )
+from ottla.connect.config.converter_settings import with_registry_url
 from ottla.connect.runtime.stored_json import TaskId, json_record, read_value, set_or_delete
 from ottla.connect.tasks.messages import Recapture
 from ottla.masking.names import is_secret
@@ -66,8 +67,13 @@ class Stored(Struct, frozen=True):
 class Configs:
     """Which connectors there are, and whether they should run."""
 
-    def __init__(self, changed: Callable[[], None] = lambda: None, restrictions: Restrictions | None = None) -> None:
-        """``changed`` is called after each record."""
+    def __init__(
+        self,
+        changed: Callable[[], None] = lambda: None,
+        restrictions: Restrictions | None = None,
+        registry_url: str | None = None,
+    ) -> None:
+        """``changed`` is called after each record. ``registry_url`` is the default of converters."""
         self.connectors: dict[str, dict[str, str]] = {}
         self.task_counts: dict[str, int] = {}
         self.resized_at: dict[str, int] = {}
@@ -99,6 +105,7 @@ class Configs:
         self._targets: dict[str, TargetState] = {}
         self._changed = changed
         self._restrictions = restrictions or Restrictions()
+        self._registry_url = registry_url
 
     def find(self, name: str) -> dict[str, str]:
         """Return the configuration of a connector. Raises ``HttpError`` if there is none."""
@@ -317,6 +324,7 @@ class Configs:
 
     def validate(self, properties: Mapping[str, str]) -> ConnectorConfig:
         """Return a configuration in parsed form. Raises ``HttpError`` with its errors."""
+        properties = with_registry_url(properties, self._registry_url)
         try:
             config = ConnectorConfig(properties, self._restrictions.of_team(self.team_of(properties["name"])))
             errors = config.errors

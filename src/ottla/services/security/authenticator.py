@@ -23,6 +23,7 @@ from ottla.client._internal import Sasl
 from ottla.runtime.logging import log_info_events
 from ottla.security import audit
 from ottla.security.identity import AuthenticationFailed, user_principal
+from ottla.security.local_users import ADMIN, NODE
 from ottla.security.tls.certificates import subject_of
 from ottla.security.tls.principal_mapping import PrincipalMapping
 from ottla.services.http_errors import HttpError
@@ -55,6 +56,9 @@ class Authenticator:
         self._subject_claim = settings.subject_claim
         self._methods = settings.methods
         self._mechanisms = settings.password_mechanisms(clients)
+        # In a cluster of `ottla start --secure`, brokers would log each attempt of these users with SCRAM as a failure.
+        is_node = (clients.get("sasl.mechanism"), clients.get("sasl.username")) == ("PLAIN", NODE)
+        self._plain_users = (ADMIN, NODE) if is_node else ()
         self._mapping = PrincipalMapping("DEFAULT" if settings.tls is None else settings.tls.mapping_rules)
         self._logins, self._acls = Logins(clients), AclCopy(clients)
         self._digest_key = os.urandom(32)
@@ -176,7 +180,10 @@ class Authenticator:
         if method == BEARER:
             return [OAuthBearer(lambda: credentials)]
         user, password = _user_and_password(credentials)
-        return [_WITH_PASSWORD[kind](user, password) for kind in self._mechanisms]
+        kinds = self._mechanisms
+        if user in self._plain_users:
+            kinds = tuple(sorted(kinds, key=lambda kind: kind != "PLAIN"))
+        return [_WITH_PASSWORD[kind](user, password) for kind in kinds]
 
     def _digest(self, header: str) -> str:
         return hmac.digest(self._digest_key, header.encode(), "sha256").hex()

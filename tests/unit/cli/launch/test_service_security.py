@@ -134,7 +134,7 @@ def test_the_advice_for_a_restriction_is_not_to_remove_it(key: str, value: str, 
         ({"schema.registry.url": "https://127.0.0.1:8081", "basic.auth.user.info": "a:b"}, {"ssl.truststore.location"}),
         ({"schema.registry.url": "https://127.0.0.1:8082"}, set()),
         ({"schema.registry.url": "https://127.0.0.1:8081,https://registry.example"}, set()),
-        ({}, set()),
+        ({}, {"url", "ssl.truststore.location", "basic.auth.user.info"}),
     ],
 )
 def test_converters_get_the_services_login_only_for_their_registry(own: dict[str, str], added: set[str]) -> None:

@@ -65,7 +65,7 @@ def plan_sql(declared: Manifest, server: Server, topics: Collection[str], findin
     in_use |= {query.topic for query in server.replaced if ("relation", query.name) in planner.current}
     return SqlPlan(
         changes=changes,
-        topics=in_use | planner.old_topics,
+        topics=in_use | planner.old_topics.difference(planner.interim_topics),
         results=planner.rehearsal.results(),
         cleanup=[change for topic in reversed(planner.interim_topics) for change in _cleanup(topic)],
     )
