@@ -162,7 +162,7 @@ class Rehearsal:
         selected = {column.name for column in change.definition.relation.columns}
         if later := selected.difference(column.name for column in statement.columns):
             change = self._resolve(statement, node, self._before_columns(later, statement.needs))
-            assert change.definition is not None
+        assert change.definition is not None
         if set(change.definition.relation.columns) == set(statement.columns):
             renamed = {str(statement.stated_topic): change.definition.relation.topic}
             self._catalog.apply(replace(change, definition=replace(change.definition, renamed_topics=renamed)))
