@@ -13,7 +13,14 @@ from typing import Final
 
 from ottla.cli.launch.embedded_services import SQL_CONNECT_URL, plan_services
 from ottla.cli.launch.service_choice import SERVICE_SETTINGS
-from ottla.cli.launch.services_process import REGISTRY_URL, Specification, child_command, open_socket, url_of
+from ottla.cli.launch.services_process import (
+    CONVERTER_REGISTRY,
+    REGISTRY_URL,
+    Specification,
+    child_command,
+    open_socket,
+    url_of,
+)
 from ottla.config.broker import BrokerConfig
 from ottla.config.key import ConfigError
 from ottla.services.launcher import ServicesProcess
@@ -42,6 +49,7 @@ class ConnectAndSql:
         self._config = {**client_config, **plan.settings, REGISTRY_URL: registry_url}
         self._own_config = dict(plan.own_settings)
         self._own_config["sql"] = {SQL_CONNECT_URL: self.urls["connect"], **plan.own_settings["sql"]}
+        self._own_config["connect"] = {f"{CONVERTER_REGISTRY}url": registry_url, **plan.own_settings["connect"]}
         self._process: ServicesProcess | None = None
 
     def listen(self) -> None:
