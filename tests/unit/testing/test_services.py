@@ -40,8 +40,7 @@ def test_a_pipeline_survives_a_restart_and_a_reset_removes_it(protocol: Any, tmp
             INSERT INTO orders VALUES ('tea');
             CREATE SINK CONNECTOR `to-file` WITH (
               'connector.class'='FileStreamSink', 'topics'='orders', 'file'='{file}',
-              'value.converter'='io.confluent.connect.avro.AvroConverter',
-              'value.converter.schema.registry.url'='{kafka.schema_registry_url}');""")
+              'value.converter'='io.confluent.connect.avro.AvroConverter');""")
         wait_for("tea")
         kafka.restart()
         sql("INSERT INTO orders VALUES ('rice');")
