@@ -2,7 +2,7 @@
 
 The value of a union stands behind the name of its type, ``{"string": "x"}``. Bytes are the characters U+0000 to U+00FF,
 and a logical type is its underlying type. A decoded value no longer tells which branch it had, so this reads the bytes.
-``avro_text.from_json`` with ``standard`` is the inverse.
+``avro_text.from_json`` with ``standard`` is the inverse, and says why a few decimals get a leading U+0000.
 """
 
 from collections.abc import Callable, Iterator, Mapping
@@ -12,6 +12,8 @@ from typing import Any, Final
 from fastavro.io.binary_decoder import BinaryDecoder
 
 from ottla.formats.avro_schema import AvroSchema, is_bare_bytes
+from ottla.formats.avro_text import SPELLED_NUMBER
+from ottla.formats.values.avro_numbers import is_decimal_type
 from ottla.formats.values.avro_unions import branch_name
 from ottla.formats.values.json_output import to_json
 
@@ -53,9 +55,9 @@ class _Reader:
             case "map":
                 return {decoder.read_utf8(): self.read(schema.inner) for _ in self._items()}
             case "bytes":
-                return decoder.read_bytes().decode("latin-1")
+                return _characters(schema, decoder.read_bytes())
             case "fixed":
-                return decoder.read_fixed(schema.size).decode("latin-1")
+                return _characters(schema, decoder.read_fixed(schema.size))
         return _SCALARS[schema.kind](decoder)
 
     def _index(self) -> int:
@@ -73,3 +75,8 @@ class _Reader:
             if self._items_left < 0:
                 raise ValueError("the value announces more items than it can hold")
             yield from range(abs(count))
+
+
+def _characters(schema: AvroSchema, data: bytes) -> str:
+    text = data.decode("latin-1")
+    return "\0" + text if is_decimal_type(schema) and SPELLED_NUMBER.fullmatch(text) else text

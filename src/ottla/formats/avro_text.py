@@ -5,8 +5,11 @@ A value of a union may stand alone, or in Avro's own form for JSON, in which the
 
 With ``standard``, what is valid in Avro's own form has the meaning that it has there: bytes, and so decimals, are the
 characters U+0000 to U+00FF, and the name of a type comes before the field of a record or the key of a map.
+A string that spells a number is refused for a decimal, because it can mean that number or those bytes. Such bytes have
+a leading U+0000, which does not change their number.
 """
 
+import re
 from base64 import b64decode
 from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time
@@ -21,6 +24,8 @@ from ottla.formats.values.avro_numbers import (
     is_number,
 )
 from ottla.formats.values.avro_unions import branch_name, only_match
+
+SPELLED_NUMBER: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 
 
 def from_json(schema: AvroSchema, value: Any, path: str = "", *, standard: bool = False) -> Any:
@@ -41,7 +46,7 @@ def from_json(schema: AvroSchema, value: Any, path: str = "", *, standard: bool 
                 raise AvroError(path, f"{value!r} is not one of {', '.join(schema.symbols)}")
             return value
         case "bytes" | "fixed" if standard and isinstance(value, str):
-            return _code_points(schema, value, path)
+            return _code_points(schema, _decimal_bytes(schema, value, path) if is_decimal_type(schema) else value, path)
     return _scalar(schema, value, path)
 
 
@@ -140,6 +145,19 @@ def _bytes(schema: AvroSchema, value: str, path: str) -> bytes:
     except ValueError:
         raise AvroError(path, f"{value[:40]!r} is not valid base64, which {schema.kind} needs in JSON") from None
     return _sized(schema, data, path)
+
+
+def _decimal_bytes(schema: AvroSchema, value: str, path: str) -> str:
+    """Return the characters that are the bytes of a decimal, without a zero that only marks them as such."""
+    if SPELLED_NUMBER.fullmatch(value):
+        raise AvroError(
+            path,
+            f"{value[:40]!r} is ambiguous, because in Avro's JSON encoding a string holds the bytes of a decimal: "
+            'write the number without quotes, or begin these bytes with "\\u0000"',
+        )
+    is_marked = value.startswith("\0") and SPELLED_NUMBER.fullmatch(value, 1) is not None
+    is_whole_fixed = schema.kind == "fixed" and len(value) == schema.size
+    return value[1:] if is_marked and not is_whole_fixed else value
 
 
 def _code_points(schema: AvroSchema, value: str, path: str) -> bytes:

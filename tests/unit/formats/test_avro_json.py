@@ -11,6 +11,8 @@ from ottla.formats.texts import declared_for_json
 
 NAMED = {"type": "record", "name": "a.R", "fields": [{"name": "n", "type": ["int", "long"]}]}
 SUIT = {"type": "enum", "name": "Suit", "symbols": ["A", "B"]}
+DECIMAL = {"type": "bytes", "logicalType": "decimal", "precision": 12, "scale": 2}
+FIXED_DECIMAL = DECIMAL | {"type": "fixed", "name": "D", "size": 5}
 
 
 @pytest.mark.parametrize(
@@ -24,7 +26,10 @@ SUIT = {"type": "enum", "name": "Suit", "symbols": ["A", "B"]}
         (["string", "bytes"], {"bytes": "AAAA"}, b"\x02\x08AAAA"),
         ("bytes", "\0\xff", b"\0\xff"),
         ({"type": "fixed", "name": "F", "size": 2}, "\0\xff", b"\0\xff"),
-        ({"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}, "12", b"\x0412"),
+        (DECIMAL, "1x", b"\x041x"),
+        (DECIMAL, "\x0012", b"\x0412"),
+        (FIXED_DECIMAL, "\x0012.34", b"12.34"),
+        (FIXED_DECIMAL, "\x001234", b"\x001234"),
         ({"type": "long", "logicalType": "timestamp-millis"}, 1, b"\x02"),
         ({"type": "array", "items": "boolean"}, [True, False], b"\x04\x01\0\0"),
         ("double", "Infinity", b"\0\0\0\0\0\0\xf0\x7f"),
@@ -34,6 +39,13 @@ def test_both_directions(schema: Any, value: Any, payload: bytes) -> None:
     text = json.dumps(schema)
     assert declared_for_json("AVRO", text, {}, None, standard_avro=True).encode(value) == payload
     assert json.loads(to_avro_json(parse_avro(text), payload)) == value
+
+
+@pytest.mark.parametrize("text", ["12.34", "-1234", "+.125", "0E-10"])
+@pytest.mark.parametrize("schema", [DECIMAL, FIXED_DECIMAL, ["null", DECIMAL]])
+def test_a_number_in_a_string_is_not_taken_for_the_bytes_of_a_decimal(schema: Any, text: str) -> None:
+    with pytest.raises(ValueError, match="without quotes"):
+        declared_for_json("AVRO", json.dumps(schema), {}, None, standard_avro=True).encode(text)
 
 
 def test_a_block_with_its_size_is_read() -> None:
