@@ -166,6 +166,29 @@ def test_a_query_says_how_it_has_written_the_first_integer_keys(urls: Addresses)
     assert "do not appear to be int32" in write("--key-format", "int32")
 
 
+def test_sql_warns_of_numbers_that_are_written_as_text(urls: Addresses) -> None:
+    sql = SqlClient(urls["sql"])
+
+    def warnings(statement: str) -> str:
+        (entity,) = sql.run(statement)
+        return " ".join(warning["message"] for warning in entity["warnings"])
+
+    def declare(name: str, topic: str, key_format: str = "KAFKA") -> str:
+        options = f"KAFKA_TOPIC='{topic}', KEY_FORMAT='{key_format}', VALUE_FORMAT='JSON', PARTITIONS=1"
+        return warnings(f"CREATE STREAM {name} (uid INT KEY, n INT) WITH ({options});")
+
+    assert declare("early", "digits") == ""
+    with Producer(urls["bootstrap"]) as producer:
+        producer.send("digits", b'{"n": 1}', key=b"1001")
+        for number in (7, 8, 825241649):
+            producer.send("integers", b'{"n": 1}', key=number.to_bytes(4))
+    assert "KEY_FORMAT='JSON'" in declare("late", "digits")
+    assert "KEY_FORMAT='JSON'" in warnings("CREATE STREAM copied AS SELECT * FROM early;")
+    assert b"KEY_FORMAT='JSON'" in sql.ask("/query", {"ksql": "SELECT * FROM early;"})
+    assert declare("binary_keys", "integers") == declare("text_keys", "digits", "JSON") == ""
+    assert sql.rows("SELECT * FROM text_keys;") == [[1001, 1]]
+
+
 def test_a_query_replaces_windows_in_their_partitions(urls: Addresses) -> None:
     with analytics.connect(urls["bootstrap"], registry=urls["registry"]) as connection:
         update = "SELECT _key, _partition, c + 1 AS C FROM latest.PLAIN_HOURS"

@@ -156,13 +156,20 @@ def _checked(
     return serialize
 
 
+NUMBER_AS_TEXT_HINT: Final = ": read a number that is written as text with ottla.formats.JSON"
+
+
+def is_number_text(data: bytes) -> bool:
+    """Return True for the digits of a number. Of the binary integers of four bytes, one in 300,000 looks so."""
+    return bytes(data).removeprefix(b"-").replace(b".", b"", 1).isdigit()
+
+
 def _fixed(name: str, form: str) -> Serde:
     layout = struct.Struct(form)
 
     def deserialize(data: bytes) -> Any:
         if len(data) != layout.size:
-            is_text = bytes(data).lstrip(b"-").replace(b".", b"").isdigit()
-            hint = ": read a number that is written as text with ottla.formats.JSON" if is_text else ""
+            hint = NUMBER_AS_TEXT_HINT if is_number_text(data) else ""
             raise ValueError(f"{name} is {layout.size} bytes, not {len(data)}{hint}")
         return layout.unpack(data)[0]
 

@@ -37,12 +37,12 @@ class LookAhead(Struct, frozen=True, kw_only=True):
     """Why the topic may have further fields."""
 
 
-async def sample_topic(name: str, cluster: Cluster) -> Sample:
+async def sample_topic(name: str, cluster: Cluster, size: SampleSize = SAMPLE_SIZE) -> Sample:
     """Return a sample of the committed records. Raises ``SqlError`` and ``KafkaError``."""
     async with _consumer(cluster) as consumer:
         ranges = await _ranges(name, cluster, consumer)
         try:
-            batches = await asyncio.wait_for(read_sample(consumer, ranges, SAMPLE_SIZE), SECONDS_MAX)
+            batches = await asyncio.wait_for(read_sample(consumer, ranges, size), SECONDS_MAX)
         except TimeoutError:
             raise SqlError(f"cannot read a sample of {name} within {SECONDS_MAX:g} s") from None
     records = sorted((record for batch in batches for record in batch), key=lambda record: record.timestamp)

@@ -91,6 +91,12 @@ def value_serde(
     return _serde(layout, topic, schemas, range(len(columns)) if needed is None else needed)
 
 
+def has_binary_number_key(relation: Relation) -> bool:
+    """Return True if any bytes of the right size are a valid key of the relation."""
+    kinds = [column.type.kind for column in relation.key_columns]
+    return relation.key_format.name == "KAFKA" and len(kinds) == 1 and kinds[0] in _NUMBER_FORMATS
+
+
 def writer_schemas(relation: Relation) -> list[WriterSchema | SchemaCopy]:
     """Return what ``Schemas.fetch`` has to register before a relation is written."""
     return [
@@ -189,7 +195,9 @@ def _kafka(layout: Layout, copies: int) -> Serde:
         try:
             return (deserialize(data),) * copies
         except FAILURES as error:
-            raise ValueError(f"column {column.name}: {error}") from None
+            remedy = f": read a number that is written as text with {layout.part.upper()}_FORMAT='JSON'"
+            reason = str(error).replace(java.NUMBER_AS_TEXT_HINT, remedy)
+            raise ValueError(f"column {column.name}: {reason}") from None
 
     def write(row: Sequence[Any]) -> Any:
         return None if row[0] is None else serialize(row[0])

@@ -27,6 +27,7 @@ from ottla.sql.execution.authorization import HIDDEN_FAILURE, authorize_topic, m
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.printing import TopicPrinter
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
+from ottla.sql.execution.text_keys import text_key_warnings
 from ottla.sql.formats.schema_access import schemas_for
 from ottla.sql.health.losses import Incompleteness
 from ottla.sql.metastore.lineage import Lineage
@@ -170,6 +171,7 @@ class QueryRoutes:
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
         query.source_warnings += await self._source_warnings(query.plan, caller)
+        query.source_warnings += tuple(await text_key_warnings(query.plan.sources, self._engine.cluster, caller))
         close = await self._open(
             TransientQuery(query_id, text, query.plan, properties, caller.user_key, query.quota), query
         )

@@ -188,3 +188,9 @@ def test_delimited_numbers_have_javas_notation() -> None:
 def test_a_delimited_field_may_be_long() -> None:
     serde = values("DELIMITED", "s STRING")
     assert serde.deserialize(serde.serialize(['"x' * 200_000])) == ['"x' * 200_000]
+
+
+def test_the_advice_for_a_number_as_text_is_in_sql() -> None:
+    with pytest.raises(ValueError, match=r"not 2: .* as text with KEY_FORMAT='JSON'$"):
+        keys("KAFKA", "k INT").deserialize(b"42")
+    assert list(keys("JSON", "k INT").deserialize(b"42")) == [42]
