@@ -22,7 +22,7 @@ from harness.rest_proxy import curl
 from harness.rest_readers import Instance, Reader, partitions, reply_of, take, write
 from harness.services import Service, serving
 from ottla.client import TopicPartition
-from ottla.client.sync import Admin
+from ottla.client.sync import Admin, Producer
 
 pytestmark = pytest.mark.apache
 
@@ -222,6 +222,22 @@ def test_registered_schemas(rest: Reader, registry: Service, new_topic: NewTopic
         assert record["value"] == {"s": {"string": "é"} if embedded == "avro" else "é"}
         with rest.events(topic) as events:
             assert take(events, 1)[0].data["value"] == {"s": "é"}
+
+
+@pytest.mark.parametrize("embedded", ["json", "avro"])
+def test_a_key_in_another_format_is_detected(
+    rest: Reader, registry: Service, new_topic: NewTopic, cluster: Any, embedded: str
+) -> None:
+    topic = new_topic()
+    _, registered = registry.ask(f"/subjects/{topic}-value/versions", {"schema": '"int"'})
+    value = b"1" if embedded == "json" else b"\0" + int(registered["id"]).to_bytes(4) + b"\2"
+    with Producer(cluster.bootstrap) as producer:
+        for key in (b"ann", b'{"id": 1}', (7).to_bytes(8), b"\0\x7f\0\0\0unknown"):
+            producer.send(topic, value, key=key, partition=0)
+    instance = rest.instance(topic, {"format": embedded}).assign(topic, 0)
+    assert [record["key"] for record in instance.records(3)] == ["ann", {"id": 1}, "7"]
+    refusal = instance.ask("GET", "/records?timeout=30000")
+    assert (refusal.code, refusal.body["message"][:7]) == (42203, "the key")
 
 
 def test_a_response_is_bounded_as_json_too(rest: Reader, registry: Service, new_topic: NewTopic, cluster: Any) -> None:

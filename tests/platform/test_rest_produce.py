@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import io
 import json
-import shutil
 import socket
 import subprocess
 from base64 import b64encode
@@ -23,6 +22,7 @@ import pytest
 pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed (extra `interop`)")
 
 from harness import clusters, names, seeds
+from harness.npm import package_directory
 from harness.processes import wait_until
 from harness.rest_proxy import Answer, curl, request, stored, v2
 from harness.services import serving
@@ -118,6 +118,16 @@ def test_the_url_of_a_webhook_chooses_key_and_headers(proxy: Proxy) -> None:
         None,
         [("X-Event", "päid".encode()), ("X-Event", b"again")],
     ]
+
+
+def test_a_key_field_has_the_bytes_that_the_command_writes(proxy: Proxy) -> None:
+    topic = proxy.topic()
+    bodies = ('{"k": {"a": 1, "b": [2, 3]}}', '{"k": "\\u00e9"}', '{"k": 1.50}')
+    for body in bodies:
+        assert curl(f"{proxy.url}/topics/{topic}?key_field=k", "-d", body).status == 200
+    command = [*clusters.ottla_command(), "produce", "-b", proxy.bootstrap, topic, "--key-field", "k"]
+    subprocess.run(command, input="\n".join(bodies), text=True, check=True)
+    assert [key for key, _ in proxy.records(topic)] == [b'{"a": 1, "b": [2, 3]}', "é".encode(), b"1.50"] * 2
 
 
 def test_a_key_from_the_url_or_a_header_keeps_its_bytes(proxy: Proxy) -> None:
@@ -252,6 +262,26 @@ def test_v2_with_a_schema(proxy: Proxy, embedded: str, schema: str, value: Any, 
     assert (proxy.records(topic), proxy.records(other)) == ([written], [written, (None, None)])
 
 
+def test_a_decimal_in_quotes_is_refused_and_the_advice_works(proxy: Proxy) -> None:
+    topic = proxy.topic()
+    number = proxy.register(f"{topic}-value", PAYMENT)
+    quoted = {"amount": "12.34"}
+    assert "without quotes" in proxy.v2(topic, "avro", {"value": quoted}, value_schema_id=number).error
+    assert request(proxy.v3(topic), {"value": {"data": quoted}}).error.startswith("422 42203")
+    for amount in (12.34, "\x0012.34"):
+        assert proxy.v2(topic, "avro", {"value": {"amount": amount}}, value_schema_id=number).status == 200
+    assert [str(payment(value)["amount"]) for _, value in proxy.records(topic)] == ["12.34", "2112952860.68"]
+
+
+def test_v2_writes_a_string_key_as_text_unless_the_topic_has_a_key_schema(proxy: Proxy) -> None:
+    topic, typed = proxy.topic(), proxy.topic()
+    proxy.register(f"{typed}-key", "string")
+    records = ({"key": "ann", "value": 1}, {"value": 2})
+    assert proxy.v2(topic, "avro", *records, value_schema='"int"').status == 200
+    assert proxy.v2(typed, "avro", *records, value_schema='"int"').error.startswith("422 42201")
+    assert [key for key, _ in proxy.records(topic)] == [b"ann", None]
+
+
 def test_a_refused_record_fails_alone_and_shows_in_the_status(proxy: Proxy) -> None:
     topic = proxy.topic(cleanup_policy="compact", max_message_bytes="1000")
     good, keyless, large = {"key": "a", "value": 1}, {"value": 2}, {"key": "b", "value": seeds.noise(900).hex()}
@@ -274,9 +304,9 @@ def test_a_changed_topic_is_noticed(proxy: Proxy) -> None:
 
 
 NODE_PROGRAM = """
-const KafkaRest = require("kafka-rest");
+const [library, url, name] = process.argv.slice(1);
+const KafkaRest = require(library);
 const { promisify } = require("util");
-const [url, name] = process.argv.slice(1);
 const kafka = new KafkaRest({ url });
 const call = (owner, method, ...args) => promisify(owner[method]).call(owner, ...args);
 (async () => {
@@ -298,14 +328,10 @@ const call = (owner, method, ...args) => promisify(owner[method]).call(owner, ..
 """
 
 
-@pytest.mark.soak
-@pytest.mark.skipif(not shutil.which("npm"), reason="npm is not installed")
-def test_the_npm_package_kafka_rest(proxy: Proxy, tmp_path: Path) -> None:
-    install = ["npm", "install", "--silent", "--ignore-scripts", "--no-audit", "--prefix", ".", "kafka-rest@0.0.5"]
-    subprocess.run(install, cwd=tmp_path, check=True)
-    topic = proxy.topic()
-    command = ["node", "--no-deprecation", "-e", NODE_PROGRAM, proxy.url, topic]
-    seen = json.loads(subprocess.run(command, cwd=tmp_path, stdout=subprocess.PIPE, check=True).stdout)
+def test_the_npm_package_kafka_rest(proxy: Proxy) -> None:
+    library, topic = package_directory("kafka-rest"), proxy.topic()
+    command = ["node", "--no-deprecation", "-e", NODE_PROGRAM, str(library), proxy.url, topic]
+    seen = json.loads(subprocess.run(command, stdout=subprocess.PIPE, check=True).stdout)
     prefix = b"\0" + seen.pop("id").to_bytes(4) + b"\2"
     assert seen == {"offsets": [0, 1, 2, 3], "isListed": True, "partitions": 1, "brokers": 1, "missing": 404}
     assert proxy.records(topic) == [(None, b"text"), (b"k", b"\0\xff"), (None, prefix + b"a"), (None, prefix + b"b")]

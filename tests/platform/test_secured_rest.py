@@ -74,6 +74,12 @@ def test_each_user_reaches_only_its_own_topics(site: Site) -> None:
         assert (reply.status, reply.challenge is not None) == (401, True)
 
 
+def test_a_refused_write_names_the_permission_to_write(site: Site) -> None:
+    for path in ("/topics/ann.orders?key=k", f"{site.v3}/topics/ann.orders/records"):
+        reply = site.bob.ask(site.urls["rest"], path, {"value": {"data": 1}})
+        assert (reply.status, "needs Write on Topic:ann.orders" in reply.text) == (403, True), reply
+
+
 def test_the_registry_sees_the_user_and_no_cache_is_shared(site: Site) -> None:
     url, records = site.urls["rest"], f"{site.v3}/topics/%s/records"
     value = {"type": "AVRO", "data": {"v": 1}}

@@ -1,6 +1,7 @@
 """The keys and values of records, embedded in JSON: the inverse of ``encoding``."""
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import lru_cache, partial
 from typing import Any, Final
 
@@ -8,7 +9,9 @@ import msgspec
 from msgspec import Raw
 
 from ottla.formats.contracts.enforcement import with_read_rules
-from ottla.formats.framing import Headers, Part
+from ottla.formats.display.records import UNLIMITED
+from ottla.formats.display.rendering import show
+from ottla.formats.framing import Headers, Part, framed
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
 from ottla.formats.registry.readers import Message, SchemaReaders
 from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
@@ -32,6 +35,9 @@ class Decoder:
     async def decode(self, embedded: Format, topic: str, part: Part, data: bytes | None, headers: Headers = ()) -> Raw:
         """Return a key or a value as JSON, after the rules of its schema have run.
 
+        The format of the values says little about the keys, which are mostly text. So a key that has no schema and is
+        not in the format is returned as an event has it.
+
         Raises ``ValueError`` if the record is at fault; else ``RegistryClientError``, or ``HttpError`` without a
         registry.
         """
@@ -39,6 +45,8 @@ class Decoder:
             return NULL
         if embedded is Format.BINARY:
             return Raw(msgspec.json.encode(data))
+        if part == "key" and not _has_schema(data, headers):
+            return _key_without_schema(embedded, data)
         while True:
             try:
                 if embedded is Format.JSON:
@@ -60,6 +68,22 @@ class Decoder:
             return schema
 
         return SchemaReaders(schema_of, with_read_rules(_json_reader), embedded.schema_type)
+
+
+def _has_schema(key: bytes, headers: Headers) -> bool:
+    """Unlike detection, this believes any id but 0, with which small binary numbers begin."""
+    try:
+        return framed("key", key, headers).schema != 0
+    except ValueError:
+        return False
+
+
+def _key_without_schema(embedded: Format, data: bytes) -> Raw:
+    if embedded is Format.JSON:
+        with suppress(ValueError, RecursionError):
+            return msgspec.json.decode(data.decode(), type=Raw)
+    rendered = show(data, UNLIMITED, "key")
+    return Raw(data if rendered.form == "json" else msgspec.json.encode(rendered.text))
 
 
 def _json_reader(schema: RegisteredSchema, message: Message) -> Callable[[bytes], bytes]:

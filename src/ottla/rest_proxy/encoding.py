@@ -16,7 +16,7 @@ import msgspec
 from msgspec import Raw, Struct
 
 from ottla.formats.contracts.versions import writer_version
-from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError, topic_subject
 from ottla.formats.serializer import framed_writer
 from ottla.formats.values.json_numbers import decode_decimals
 from ottla.rest_proxy.errors import Code
@@ -48,6 +48,7 @@ class Encoder(Struct, frozen=True):
 class SchemaChoice(Struct, frozen=True, kw_only=True):
     """The schema that a request names by its text, its id or its version; without any, the latest of the subject."""
 
+    topic: str
     subject: str
     type: str | None = None
     """``AVRO``, ``PROTOBUF`` or ``JSON``. None accepts any."""
@@ -56,6 +57,12 @@ class SchemaChoice(Struct, frozen=True, kw_only=True):
     version: int | None = None
     standard_avro: bool = True
     """Whether Avro is in its own JSON encoding, or as `ottla produce` reads it."""
+
+    @property
+    def only_reads_own_subject(self) -> bool:
+        """True if the schema is one that the topic's key or value subject already has."""
+        is_own = self.subject in (topic_subject(self.topic, "key"), topic_subject(self.topic, "value"))
+        return is_own and self.text is None and self.id is None
 
 
 def _compact(content: Raw) -> bytes:
@@ -70,6 +77,10 @@ BINARY: Final = Encoder(msgspec.json.Decoder(bytes).decode)
 JSON: Final = Encoder(_compact)
 """Numbers are copied, not converted."""
 STRING: Final = Encoder(lambda content: _decode_text(content).encode())
+
+
+def is_string(content: Raw) -> bool:
+    return memoryview(content)[0] == ord('"')
 
 
 _Answer = Encoder | RegistryClientError | None
@@ -114,6 +125,12 @@ class SchemaEncoders:
         except RegistryClientError as error:
             if error.retriable:
                 return error
+            if error.status == 403 and choice.only_reads_own_subject:
+                # The registry names Describe. Write implies it, and the next attempt would need that.
+                raise Code.NOT_AUTHORIZED.error(
+                    f"not authorized: the user needs Write on Topic:{choice.topic}, and access to its schemas, which "
+                    "Ottla's registry grants with it"
+                ) from None
             raise
         return encoder
 

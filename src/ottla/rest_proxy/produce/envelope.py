@@ -8,13 +8,14 @@ from collections.abc import Sequence
 from typing import Annotated, Final, Literal
 
 from msgspec import Meta, Raw, Struct, field
+from msgspec.structs import replace
 from starlette.responses import Response
 
 from ottla.client import ProducerRecord
 from ottla.formats.framing import Part
 from ottla.formats.registry_client import topic_subject
 from ottla.rest_proxy.clients import Clients
-from ottla.rest_proxy.encoding import BINARY, JSON, NULL, Encoder, SchemaChoice, null
+from ottla.rest_proxy.encoding import BINARY, JSON, NULL, STRING, Encoder, SchemaChoice, is_string, null
 from ottla.rest_proxy.errors import Code
 from ottla.rest_proxy.media_types import V2, Format
 from ottla.rest_proxy.produce.sending import (
@@ -142,15 +143,21 @@ def _failed(error: HttpError) -> FailedOffset:
 async def _encoder(clients: Clients, embedded: Format, topic: str, part: Part, envelope: Envelope) -> Encoder:
     text: str | None = getattr(envelope, f"{part}_schema")
     number: int | None = getattr(envelope, f"{part}_schema_id")
-    if text is None and number is None:
-        if embedded.schema_type is not None and any(getattr(record, part) != NULL for record in envelope.records):
-            code = Code.KEY_SCHEMA_MISSING if part == "key" else Code.VALUE_SCHEMA_MISSING
-            raise code.error(f"the request has a {part}, but neither {part}_schema nor {part}_schema_id")
-        return BINARY if embedded is Format.BINARY else JSON
+    choice = SchemaChoice(topic=topic, subject=topic_subject(topic, part))
     if embedded.schema_type is None:
+        if text is None and number is None:
+            return BINARY if embedded is Format.BINARY else JSON
         raise HttpError(422, f"the format {embedded} has no {part} schema: choose the schema's format in Content-Type")
-    subject = topic_subject(topic, part)
-    return await clients.encoders.of(SchemaChoice(subject=subject, type=embedded.schema_type, text=text, id=number))
+    if text is not None or number is not None:
+        return await clients.encoders.of(replace(choice, type=embedded.schema_type, text=text, id=number))
+    given = [content for record in envelope.records if (content := getattr(record, part)) != NULL]
+    if not given:
+        return JSON
+    # Most topics with a schema have text as their keys. The readers of a topic with a key schema could not read that.
+    if part == "key" and all(map(is_string, given)) and await clients.encoders.find(choice) is None:
+        return STRING
+    code = Code.KEY_SCHEMA_MISSING if part == "key" else Code.VALUE_SCHEMA_MISSING
+    raise code.error(f"the request has a {part}, but neither {part}_schema nor {part}_schema_id")
 
 
 def _id_of(encoder: Encoder) -> int | None:

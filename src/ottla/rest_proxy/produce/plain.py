@@ -19,7 +19,7 @@ from ottla.client import ProducerRecord
 from ottla.formats.framing import Part
 from ottla.formats.registry_client import topic_subject
 from ottla.rest_proxy.clients import Clients
-from ottla.rest_proxy.encoding import JSON, NULL, STRING, Encoder, SchemaChoice
+from ottla.rest_proxy.encoding import NULL, STRING, Encoder, SchemaChoice, is_string
 from ottla.rest_proxy.media_types import Format
 from ottla.rest_proxy.produce.envelope import OBJECTS_MAX, Envelope
 from ottla.rest_proxy.produce.sending import encoded, headers_of, send
@@ -78,7 +78,7 @@ async def produce_plain(call: Call, topic: str, partition: int | None) -> Respon
     condition = headers_of(None, expected_offset(sent))
     value = await call.content()
     key = _key_of(call, options, value)
-    key_bytes = encoded(STRING if _is_string(key) else JSON, key, "the key") if isinstance(key, Raw) else key
+    key_bytes = _field_key(key) if isinstance(key, Raw) else key
     if options.format != "binary":
         check_body(value, call.content_type, options)
         if key is not None and (keys := await _latest(call.clients, topic, "key")) is not None:
@@ -164,14 +164,16 @@ def _field_decoder(name: str) -> "msgspec.json.Decoder[Any]":
     return msgspec.json.Decoder(msgspec.defstruct("Field", [("content", Raw)], rename={"content": name}))
 
 
-def _is_string(content: Raw) -> bool:
-    return memoryview(content)[0] == ord('"')
+def _field_key(content: Raw) -> bytes | None:
+    """Return the bytes that `ottla produce --key-field` writes: a string's text, and any other JSON as it is."""
+    return encoded(STRING, content, "the key") if is_string(content) else bytes(content)
 
 
 async def _latest(clients: Clients, topic: str, part: Part) -> Encoder | None:
     if not clients.has_registry:
         return None
-    return await clients.encoders.find(SchemaChoice(subject=topic_subject(topic, part), standard_avro=False))
+    choice = SchemaChoice(topic=topic, subject=topic_subject(topic, part), standard_avro=False)
+    return await clients.encoders.find(choice)
 
 
 def _schema_key(encoder: Encoder, key: Raw | bytes) -> bytes | None:

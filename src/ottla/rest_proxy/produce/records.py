@@ -291,7 +291,12 @@ class _Target(Struct, frozen=True):
     async def _schema_encoder(self, subject: str, given: RecordData) -> Encoder:
         kind = _SCHEMA_TYPES.get(given.type or "")
         choice = SchemaChoice(
-            subject=subject, type=kind, text=given.schema, id=given.schema_id, version=given.schema_version
+            topic=self.topic,
+            subject=subject,
+            type=kind,
+            text=given.schema,
+            id=given.schema_id,
+            version=given.schema_version,
         )
         with http_errors():
             if kind is not None or given.names_schema:
