@@ -27,9 +27,9 @@ from ottla.sql.execution.authorization import HIDDEN_FAILURE, authorize_topic, m
 from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.printing import TopicPrinter
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
-from ottla.sql.execution.text_keys import text_key_warnings
 from ottla.sql.formats.schema_access import schemas_for
 from ottla.sql.health.losses import Incompleteness
+from ottla.sql.health.text_keys import text_key_warnings
 from ottla.sql.metastore.lineage import Lineage
 from ottla.sql.parser.ast import Select, all_sources
 from ottla.sql.parser.statement_ast import Print

@@ -18,8 +18,8 @@ from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.authorization import visible_catalog
 from ottla.sql.execution.engine import Engine
-from ottla.sql.execution.text_keys import relations_read, text_key_warnings
 from ottla.sql.health.history import history_warnings
+from ottla.sql.health.text_keys import relations_read, text_key_warnings
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.resolution import CommandStatement
 from ottla.sql.parser import statement_ast as nodes
