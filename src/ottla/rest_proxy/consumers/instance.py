@@ -203,7 +203,7 @@ class ConsumerInstance(RebalanceListener):
                 records = await consumer.get_many(seconds=seconds)
             except (KafkaError, ConnectionError) as error:
                 if not (isinstance(error, KafkaError) and error.code in _FIXED_BY_SEEKING):
-                    # It may have left its group for good. The next one has the user's present password and ACLs.
+                    # It may never rejoin its group. The next one has the user's present password and ACLs.
                     await self._close_consumer()
                 raise
             self._held.add(records)
