@@ -60,7 +60,9 @@ PRODUCER_TIMEOUTS: Final = {"delivery.timeout.ms": 30_000, "request.timeout.ms":
 """The proxy responds before an HTTP client gives up and sends the records again. They depend on each other."""
 CONSUMER_DEFAULTS: Final = {"fetch.max.bytes": MIB, "queued.max.messages.kbytes": 512, "default.api.timeout.ms": 15_000}
 """Every instance and every stream has a consumer, which fetches ahead."""
-_OF_ONE_CONSUMER: Final = ("group.id", "group.instance.id", "enable.auto.offset.store")
+_MEMBER_ID: Final = "group.instance.id"
+_OF_ONE_CONSUMER: Final = ("group.id", _MEMBER_ID, "enable.auto.offset.store")
+_NOT_FOR_ALL: Final = "it cannot be set for all consumers of the proxy: remove it"
 
 
 class RestSettings(Struct, frozen=True, kw_only=True):
@@ -88,8 +90,11 @@ def rest_settings(config: Mapping[str, Any]) -> RestSettings:
         if name := next(filter(concerns_security, values[role]), None):
             raise SettingError(f"{role.prefix}{name}", f"all clients of the proxy log in alike: set client.{name}")
     if name := next((name for name in _OF_ONE_CONSUMER if name in values[CONSUMER]), None):
-        raise SettingError(f"{CONSUMER.prefix}{name}", "it cannot be set for all consumers of the proxy: remove it")
+        raise SettingError(f"{CONSUMER.prefix}{name}", _NOT_FOR_ALL)
     clients = {"client.id": "ottla-rest", **shared, **values[CLIENT]}
+    if _MEMBER_ID in clients:  # Instances with one static member id would fence each other.
+        key = _MEMBER_ID if _MEMBER_ID in shared else f"{CLIENT.prefix}{_MEMBER_ID}"
+        raise SettingError(key, _NOT_FOR_ALL)
     client_options("consumer", applicable(clients, "consumer") | values[CONSUMER], "java")
     return RestSettings(
         values=values,
