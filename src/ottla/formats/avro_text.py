@@ -46,7 +46,7 @@ def from_json(schema: AvroSchema, value: Any, path: str = "", *, standard: bool 
                 raise AvroError(path, f"{value!r} is not one of {', '.join(schema.symbols)}")
             return value
         case "bytes" | "fixed" if standard and isinstance(value, str):
-            return _code_points(schema, _decimal_bytes(schema, value, path) if is_decimal_type(schema) else value, path)
+            return (_decimal_bytes if is_decimal_type(schema) else _code_points)(schema, value, path)
     return _scalar(schema, value, path)
 
 
@@ -147,8 +147,8 @@ def _bytes(schema: AvroSchema, value: str, path: str) -> bytes:
     return _sized(schema, data, path)
 
 
-def _decimal_bytes(schema: AvroSchema, value: str, path: str) -> str:
-    """Return the characters that are the bytes of a decimal, without a zero that only marks them as such."""
+def _decimal_bytes(schema: AvroSchema, value: str, path: str) -> bytes:
+    """Return the bytes of a decimal, without a zero that only marks them as such."""
     if SPELLED_NUMBER.fullmatch(value):
         raise AvroError(
             path,
@@ -157,7 +157,12 @@ def _decimal_bytes(schema: AvroSchema, value: str, path: str) -> str:
         )
     is_marked = value.startswith("\0") and SPELLED_NUMBER.fullmatch(value, 1) is not None
     is_whole_fixed = schema.kind == "fixed" and len(value) == schema.size
-    return value[1:] if is_marked and not is_whole_fixed else value
+    data = _code_points(schema, value[1:] if is_marked and not is_whole_fixed else value, path)
+    unscaled, precision = abs(int.from_bytes(data, signed=True)), schema.properties.get("precision")
+    # The first comparison keeps the power about as small as the value, whatever the schema says.
+    if type(precision) is int and 0 < precision < unscaled.bit_length() and unscaled >= 10**precision:
+        raise AvroError(path, f"the bytes {value[:40]!r} are a decimal with more than {precision} digits")
+    return data
 
 
 def _code_points(schema: AvroSchema, value: str, path: str) -> bytes:

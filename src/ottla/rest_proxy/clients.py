@@ -41,7 +41,7 @@ class Clients:
         # The threads end when this object is collected.
         self._threads = ThreadPoolExecutor(THREADS_MAX, "rest")
         self.encoders = SchemaEncoders(self.registry, self.in_thread)
-        self.decoder = Decoder(self.registry, self.in_thread)
+        self.decoder = Decoder(self._registry, self.in_thread)
         self.registered = None if self._registry is None else RegisteredValues(self._registry)
         """Displays values with a registered schema."""
         self._producer: Producer | None = None

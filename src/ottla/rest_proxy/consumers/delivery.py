@@ -9,6 +9,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.types import Receive, Scope, Send
 
+from ottla.formats.detection.detector import Sampled
 from ottla.formats.framing import Part
 from ottla.rest_proxy.consumers.held_records import Record
 from ottla.rest_proxy.decoding import Decoder
@@ -33,10 +34,17 @@ async def embed(records: Sequence[Record], embedded: Format, decoder: Decoder, b
 
     If that is the first one, raise ``HttpError``.
     """
+    keys: dict[str, list[Sampled]] = {record.topic: [] for record in records}
+    for record in records:
+        if record.key is not None and embedded is not Format.BINARY:
+            keys[record.topic].append(Sampled(record.key, record.headers))
+    detected = {topic: await decoder.detect_keys(topic, sample) for topic, sample in keys.items()}
 
-    async def decode(record: Record, part: Part, data: bytes | None) -> Raw:
+    async def decode(record: Record, part: Part) -> Raw:
         try:
-            return await decoder.decode(embedded, record.topic, part, data, record.headers)
+            if part == "key":
+                return await decoder.key(embedded, record.topic, record.key, record.headers, detected[record.topic])
+            return await decoder.value(embedded, record.topic, record.value, record.headers)
         except ValueError as error:
             raise Code.CONVERSION_FAILED.error(
                 f"the {part} of {record.topic}-{record.partition} at offset {record.offset} cannot be read as "
@@ -47,8 +55,8 @@ async def embed(records: Sequence[Record], embedded: Format, decoder: Decoder, b
     size_bytes = 0
     try:
         for record in records:
-            key = await decode(record, "key", record.key)
-            value = await decode(record, "value", record.value)
+            key = await decode(record, "key")
+            value = await decode(record, "value")
             consumed.append(ConsumedRecord(record.topic, key, value, record.partition, record.offset))
             size_bytes += len(key) + len(value)
             if size_bytes >= bytes_max:
