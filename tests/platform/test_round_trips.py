@@ -53,6 +53,7 @@ from ottla.formats import RegistryClient
 from ottla.formats.detection.keys import PRIMITIVES, WindowKind
 from ottla.formats.serializer import SchemaSerializer
 from ottla.formats.types.model import Kind
+from ottla.rest_proxy.media_types import Format
 from ottla.services.http import HttpError
 from ottla.sql.formats import layout
 from ottla.streams import registry_formats
@@ -195,6 +196,7 @@ def test_the_tables_have_every_format_type_and_window() -> None:
     assert {writers.SQL_FORMATS[form] for form in WRITERS["SQL"].kinds} == set(layout.FORMATS) - {"NONE"}
     assert set(WRITERS["ottla query"].kinds) - {"primitive"} == set(get_args(encoders.Format))
     assert set(writers.CONSOLE_FORMATS.values()) == set(get_args(console_encoder.Format))
+    assert set(writers.V2_FORMATS.values()) == set(Format)
 
 
 def test_the_tables_have_every_serializer_serde_and_converter() -> None:

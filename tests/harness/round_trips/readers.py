@@ -3,13 +3,17 @@
 from __future__ import annotations
 
 import asyncio
+import json
 import re
+from base64 import b64decode
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import closing
 from dataclasses import asdict, dataclass
 from datetime import datetime
+from io import StringIO
 from typing import Any
 
+import fastavro
 import pytest
 from confluent_kafka.schema_registry import avro as confluent_avro
 from confluent_kafka.schema_registry import json_schema as confluent_json
@@ -24,6 +28,7 @@ from harness.round_trips.writers import (
     PARTS,
     REGISTERED,
     SERDES,
+    V2_FORMATS,
     Registries,
     connect_converter,
     event_codec,
@@ -43,6 +48,7 @@ from ottla.formats.detection.detector import Sampled
 from ottla.formats.display.decodings import decoder_for
 from ottla.formats.display.registered import RegisteredValues
 from ottla.formats.display.search import TextSearch
+from ottla.formats.framing import framed
 from ottla.formats.registry.cache import SchemaCache
 from ottla.formats.validation.labels import LabelledColumn, Schema, read_label
 from ottla.formats.validation.payloads import payload_errors
@@ -50,6 +56,10 @@ from ottla.records.batch import read_header
 from ottla.records.builder import BatchBuilder
 from ottla.records.reader import read_body
 from ottla.records.scan import scan
+from ottla.rest_proxy.consumers.delivery import ConsumedRecord, embed
+from ottla.rest_proxy.decoding import Decoder
+from ottla.rest_proxy.displayed import TopicDisplay
+from ottla.rest_proxy.media_types import Format
 from ottla.sql.execution.cluster import cluster_of, fetch_schemas
 from ottla.sql.execution.printing import TopicPrinter
 from ottla.sql.execution.transient_run import TransientRun
@@ -167,11 +177,15 @@ def _displayed(topic: Topic, part: str, text: str) -> Any:
 
 
 def _displayed_row(topic: Topic, key: str, value: str) -> tuple[Any, Any]:
+    return _displayed_key(topic, key), _displayed(topic, "value", value)
+
+
+def _displayed_key(topic: Topic, text: str) -> Any:
     if topic.case.window is None:
-        return _displayed(topic, "key", key), _displayed(topic, "value", value)
-    key, _, interval = key.rpartition(" @ ")
+        return _displayed(topic, "key", text)
+    key, _, interval = text.rpartition(" @ ")
     times_ms = [epoch_ms(datetime.fromisoformat(time)) for time in interval.split("/")]
-    return Window(_displayed(topic, "key", key), *times_ms), _displayed(topic, "value", value)
+    return Window(_displayed(topic, "key", key), *times_ms)
 
 
 def _decoding(topic: Topic) -> Any:
@@ -204,6 +218,74 @@ def console(topic: Topic) -> Rows:
         assert records.matches(TextSearch(shown.key.text, "key"), record)
         rows.append(_displayed_row(topic, shown.key.text, shown.value.text))
     return rows
+
+
+def rest_events(topic: Topic) -> Rows:
+    """The history of a key has the same records."""
+    is_exact = _decoding(topic) != "auto"
+    display = TopicDisplay(
+        topic.case.topic, RegisteredValues(topic.registries.ottla), "base64" if is_exact else "detected"
+    )
+    batch = list(topic.batch())
+    asyncio.run(display.prepare(batch))
+    shown = [display.show(record) for record in batch]
+    if is_exact:
+        return [_from_base64(topic.case, record.key, record.value) for record in shown]
+    texts = [
+        [part if isinstance(part, str) else bytes(part).decode() for part in (one.key, one.value)] for one in shown
+    ]
+    return [_displayed_row(topic, *row) for row in texts]
+
+
+def _from_base64(case: Case, key: str, value: str) -> tuple[Any, Any]:
+    read_key, read_value = (_plain_serde(case, part).deserialize for part in PARTS)
+    return read_key(b64decode(key)), read_value(b64decode(value))
+
+
+def rest_instance(topic: Topic) -> Rows:
+    """Primitives are read in the format ``binary``, but keys that can be detected are read in the format ``avro``."""
+    case = topic.case
+    decoder = Decoder(topic.registries.ottla, asyncio.to_thread)
+
+    def consumed(embedded: str, records: Sequence[Written]) -> list[ConsumedRecord]:
+        batch = Topic(case, records, topic.registries).batch()
+        return asyncio.run(embed(list(batch), Format(embedded), decoder, 2**30))
+
+    records = consumed(V2_FORMATS[case.format], topic.records)
+    keys, values = ([bytes(getattr(record, part)).decode() for record in records] for part in PARTS)
+    if case.format == "primitive":
+        if _decoding(topic) != "auto":
+            return [_from_base64(case, parsed(key), parsed(value)) for key, value in zip(keys, values, strict=True)]
+        without_values = [record._replace(value=None) for record in topic.records]
+        keys = [parsed(bytes(record.key)) for record in consumed("avro", without_values)]
+        read = _plain_serde(case, "value").deserialize
+        return [
+            (_displayed_key(topic, key), read(b64decode(parsed(value))))
+            for key, value in zip(keys, values, strict=True)
+        ]
+    if case.window is not None:
+        keys = list(map(parsed, keys))
+    rows = [_displayed_row(topic, key, value) for key, value in zip(keys, values, strict=True)]
+    return _from_avro_json(topic, rows) if case.format == "avro" else rows
+
+
+def _from_avro_json(topic: Topic, rows: Rows) -> Rows:
+    """fastavro reads the JSON encoding of Avro's specification."""
+
+    def reader_of(part: Any) -> Callable[[Any], Any]:
+        first = topic.records[0]
+        registered = topic.registries.ottla.schema(framed(part, getattr(first, part), first.headers).schema)
+        schema = fastavro.parse_schema(json.loads(registered.text))
+
+        def read(value: Any) -> Any:
+            if isinstance(value, Window):
+                return value._replace(key=read(value.key))
+            return next(fastavro.json_reader(StringIO(json.dumps(value, default=float)), schema))
+
+        return read
+
+    read_key, read_value = map(reader_of, PARTS)
+    return [(read_key(key), read_value(value)) for key, value in rows]
 
 
 def sql_print(topic: Topic) -> Rows:
@@ -395,6 +477,8 @@ READERS: Mapping[str, Reader] = {
     "streams": Reader(streams_application, "streams", _SERDES, ("envelope", *_SQL_ONLY)),
     "ottla consume": Reader(consume_command, "cli", _DETECTED, _SQL_ONLY),
     "console": Reader(console, "console", _DETECTED, _SQL_ONLY),
+    "REST proxy, events": Reader(rest_events, "rest_proxy", _DETECTED, _SQL_ONLY),
+    "REST proxy, v2": Reader(rest_instance, "rest_proxy", _SERDES, ("envelope", *_SQL_ONLY)),
     "SQL": Reader(sql_stream, "sql", (*_SERDES, *_SQL_ONLY), ["envelope"]),
     "FROM TOPIC": Reader(sql_from_topic, "sql", _DETECTED, _SQL_ONLY),
     "PRINT": Reader(sql_print, "sql", _DETECTED, _SQL_ONLY),

@@ -183,6 +183,23 @@ AS_NUMBERS: Mapping[str, Callable[[Any], Any]] = {
 }
 
 
+def _decimal_characters(number: Decimal) -> str | float:
+    """No bytes have more digits after the point than their schema, so such a number stays a number."""
+    unscaled = number.scaleb(SCALE)
+    return int(unscaled).to_bytes(8, signed=True).decode("latin-1") if unscaled == int(unscaled) else float(number)
+
+
+AS_AVRO_JSON: Mapping[str, Callable[[Any], Any]] = {
+    **AS_NUMBERS,
+    "float64": AS_JSON["float64"],
+    "decimal": _decimal_characters,
+    "bytes": lambda data: data.decode("latin-1"),
+    "null": lambda text: {"string": text},
+    "union": lambda text: {"string": text},
+}
+"""The JSON encoding of Avro's specification, but the long of a union stands without the name of its type."""
+
+
 def normalized(data_type: Type, read: Any) -> Any:
     """Return what a reader has returned as a generated value. No two values have the same notation in any reader."""
     if isinstance(read, Window):

@@ -23,8 +23,11 @@ from google.protobuf import descriptor_pool, json_format, message_factory
 
 from harness.converters import converter_of
 from harness.proto_classes import compiled
+from harness.rest_proxy import v2
 from harness.round_trips import schemas
+from harness.round_trips.proxy import Post, posted
 from harness.round_trips.values import (
+    AS_AVRO_JSON,
     AS_JSON,
     AS_NUMBERS,
     GENERATORS,
@@ -110,6 +113,13 @@ PRIMITIVE_CONVERTERS = {
 APICURIO = "io.apicurio.registry.utils.converter.AvroConverter"
 BINARY_DATA = "io.debezium.converters.BinaryDataConverter"
 CONSOLE_FORMATS = {**dict.fromkeys(REGISTERED, "schema"), "json": "json", "string": "text", "bytes": "base64"}
+V2_FORMATS = {
+    "avro": "avro",
+    "json-schema": "jsonschema",
+    "protobuf": "protobuf",
+    "json": "json",
+    "primitive": "binary",
+}
 _PYTHON_TYPES: Mapping[str, Any] = {
     "null": str | None,
     "boolean": bool,
@@ -159,7 +169,7 @@ class Writer:
     kinds: Mapping[str, Collection[str]]
     has_windows: bool = False
     only_in_records: Mapping[str, Collection[str]] = field(default_factory=dict)
-    """By format, the kinds that it does not write in that format as a whole key or value."""
+    """By format, the kinds that it does not write as a whole key or value, or only as it writes fields."""
 
     def scalars(self, form: str) -> list[str]:
         """Return the kinds that are tried as a whole key and value."""
@@ -212,11 +222,15 @@ def produce_command(case: Case, registries: Registries) -> list[Written]:
     return written
 
 
-def console(case: Case, registries: Registries) -> list[Written]:
+def _register(case: Case, registries: Registries) -> None:
     if case.format in REGISTERED:
         kind, schema = REGISTERED[case.format]
         for part in PARTS:
             registries.ottla.register(f"{case.topic}-{part}", schema(case.type_of(part)), kind)
+
+
+def console(case: Case, registries: Registries) -> list[Written]:
+    _register(case, registries)
     form = CONSOLE_FORMATS[str(case.value_type) if case.format == "primitive" else case.format]
     records = [
         {"key": converted(case.key_type, key, AS_JSON), "value": converted(case.value_type, value, AS_JSON)}
@@ -225,6 +239,32 @@ def console(case: Case, registries: Registries) -> list[Written]:
     body = json.dumps({"records": records, "key_format": form, "value_format": form})
     encoded = encode_records(msgspec.json.decode(body, type=ProduceRequest), case.topic, lambda: registries.ottla)
     return [Written(record.key, record.value, record.headers) for record in encoded]
+
+
+def rest_body(case: Case, registries: Registries) -> list[Written]:
+    def post(key: Any, value: Any) -> Post:
+        if case.format == "primitive":
+            return Post(plain_serde(case, case.value_type).serialize(value), "text/plain", [("key", key)])
+        key = converted(case.key_type, key, AS_JSON)
+        # In a query, a string has quotes only if they are to be stored.
+        text = key if isinstance(key, str) and case.format in REGISTERED else json.dumps(key)
+        return Post(_json_text(case.value_type, value).encode(), "application/json", [("key", text)])
+
+    _register(case, registries)
+    return posted(case.topic, [post(*row) for row in case.rows], registries.url)
+
+
+def rest_v2(case: Case, registries: Registries) -> list[Written]:
+    """The v3 API has the same encoders."""
+    notation = AS_AVRO_JSON if case.format == "avro" else AS_JSON
+    records = [
+        {"key": converted(case.key_type, key, notation), "value": converted(case.value_type, value, notation)}
+        for key, value in case.rows
+    ]
+    body: dict[str, Any] = {"records": records}
+    if case.format in REGISTERED:
+        body |= {f"{part}_schema": REGISTERED[case.format][1](case.type_of(part)) for part in PARTS}
+    return posted(case.topic, [Post(json.dumps(body).encode(), v2(V2_FORMATS[case.format]))], registries.url)
 
 
 def streams_serde(case: Case, part: str, registries: Registries) -> Any:
@@ -387,6 +427,13 @@ WRITERS: Mapping[str, Writer] = {
     "serializers with ids in headers": Writer(partial(serializers, id_in_header=True), "formats", _WITH_SCHEMAS),
     "ottla produce": Writer(produce_command, "cli", {**_IN_PYTHON, "primitive": ["string"]}),
     "console": Writer(console, "console", {**_IN_PYTHON, "primitive": ["string", "bytes"]}),
+    "REST proxy, plain body": Writer(rest_body, "rest_proxy", {**_IN_PYTHON, "primitive": ["string", "bytes"]}),
+    "REST proxy, v2": Writer(
+        rest_v2,
+        "rest_proxy",
+        {**_IN_PYTHON, "primitive": ["bytes"]},
+        only_in_records=dict.fromkeys(("avro", "json-schema", "json"), _without(GENERATORS, "string", "bytes")),
+    ),
     "streams": Writer(streams_application, "streams", _IN_PYTHON, has_windows=True),
     "SQL": Writer(
         sql,
