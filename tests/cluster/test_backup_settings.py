@@ -36,7 +36,7 @@ NOT_RESTORED = {
     "security needs keys and passwords that no backup has, and a part of it would lock out or let in everybody": """
         ssl.* sasl.* security.* delegation.token.* authorizer.class.name super.users allow.everyone.if.no.acl.found
         ottla.bootstrap.scram.credentials ottla.sasl.* ottla.services.allowed.* ottla.services.authentication
-        ottla.services.sasl.* ottla.services.tls.*""",
+        ottla.services.sasl.* ottla.services.tls.* ottla.services.trusted.proxies ottla.console.oidc.*""",
     "the restored cluster has one broker, and has to grow": """
         *.replication.factor *.min.isr min.insync.replicas ottla.growing.*""",
     "the coordinators' topics are written anew": "*.topic.num.partitions transaction.state.log.num.partitions",
