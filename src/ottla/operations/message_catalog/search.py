@@ -2,6 +2,7 @@
 
 import re
 from collections.abc import Mapping
+from functools import cache
 from typing import Final
 
 from ottla.operations.message_catalog.entries import Entry
@@ -50,14 +51,21 @@ def resembling(message: str, entries: Mapping[str, Entry]) -> list[str]:
 def _is_within(text: str, message: str) -> bool:
     """Return True if the message has the fixed parts of the text, in their order."""
     position = 0
-    for index, part in enumerate(_ANY_TEXT.split(text.lower())):
-        pattern = re.escape(part).replace(re.escape("{count}"), r"\d[\d,]*")
-        # "late: 3" is not in "template: 3".
-        found = re.compile(rf"(?<!\w){pattern}" if index == 0 and part else pattern).search(message, position)
+    for part in _fixed_parts(text):
+        found = part.search(message, position)
         if found is None:
             return False
         position = found.end()
     return True
+
+
+@cache  # The catalogue has more patterns than `re` keeps.
+def _fixed_parts(text: str) -> tuple[re.Pattern[str], ...]:
+    first, *others = (
+        re.escape(part).replace(re.escape("{count}"), r"\d[\d,]*") for part in _ANY_TEXT.split(text.lower())
+    )
+    # "late: 3" is not in "template: 3".
+    return tuple(map(re.compile, (first and rf"(?<!\w){first}", *others)))
 
 
 def _plain(text: str) -> str:
