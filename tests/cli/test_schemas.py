@@ -12,6 +12,7 @@ import pytest
 
 from harness import clusters, names
 from harness.services import Service, serving
+from harness.started import ask
 
 if TYPE_CHECKING:
     from harness.command import Ottla
@@ -94,6 +95,14 @@ def test_levels_and_modes(schema: Ottla) -> None:
     assert b"fix: `ottla schema mode`" in refused
     assert schema("schema", "mode", subject, "--unset").stdout == b"READWRITE (global default)\n"
     schema("schema", "mode", subject, "--set", "readwrite", "--unset", code=2)
+
+
+def test_unset_removes_only_the_level(schema: Ottla, registry: Service) -> None:
+    subject = names.unique("normalized")
+    url = f"{registry.url}/config/{subject}"
+    ask(url, {"compatibility": "FULL", "normalize": True}, method="PUT")
+    assert schema("schema", "config", subject, "--unset").stdout == b"BACKWARD (global default)\n"
+    assert ask(url) == {"normalize": True}
 
 
 def test_wrong_use(schema: Ottla, tmp_path: Path) -> None:

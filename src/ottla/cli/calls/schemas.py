@@ -139,13 +139,9 @@ class Registry:
         self._ask("PUT", _scope(name, subject), {"compatibility" if name == "config" else "mode": value})
 
     def delete_setting(self, name: str, subject: str | None) -> None:
-        """Remove what was set."""
-        self._ask("DELETE", _scope(name, subject))
-
-    def delete_level(self, subject: str) -> None:
-        """Remove a subject's compatibility level, and keep the rest of its configuration, such as default rules."""
-        path = _scope("config", subject)
-        if self._ask("GET", path).keys() - {"compatibilityLevel"}:
+        """Remove what ``put_setting`` has set. The rest of a configuration stays, such as default rules."""
+        path = _scope(name, subject)
+        if name == "config" and self._ask("GET", path).keys() - {"compatibilityLevel"}:
             self._ask("PUT", path, {"compatibility": None})
         else:
             self._ask("DELETE", path)

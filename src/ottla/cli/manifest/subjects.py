@@ -127,7 +127,7 @@ class Subjects:
         if after == before:
             return
         if after is None:
-            self._registry.delete_level(name)
+            self._registry.delete_setting("config", name)
         else:
             self._registry.put_setting("config", name, after)
 
