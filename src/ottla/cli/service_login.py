@@ -25,7 +25,8 @@ CONNECT_URL: Final = "ottla.connect.url"
 SQL_URL: Final = "ottla.sql.url"
 METRICS_URL: Final = "ottla.metrics.url"
 """The console, which has the metrics of the whole platform."""
-_URL_KEYS: Final = (CONNECT_URL, SQL_URL, METRICS_URL, "schema.registry.url")
+URL_KEYS: Final = {"registry": "schema.registry.url", "connect": CONNECT_URL, "sql": SQL_URL, "console": METRICS_URL}
+"""The setting of a profile that has the URL, by service."""
 
 
 class ServiceLogin(Struct, frozen=True):
@@ -62,7 +63,7 @@ def service_login(url: str, config: Mapping[str, Any]) -> ServiceLogin:
 
     host = urlsplit(url).hostname or ""
     brokers = [broker.lower() for broker, _ in parse_bootstrap(config["bootstrap.servers"])]
-    configured = [canonical_url(item) for key in _URL_KEYS for item in config.get(key, "").split(",")]
+    configured = [canonical_url(item) for key in URL_KEYS.values() for item in config.get(key, "").split(",")]
     is_near = host in brokers or (is_loopback(host) and any(map(is_loopback, brokers)))
     is_own = canonical_url(url) in configured or (is_near and OWN_ADDRESSES_ONLY not in config)
     if not is_own or not (url.startswith("https:") or is_loopback(host)):

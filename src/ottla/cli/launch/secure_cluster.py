@@ -21,10 +21,9 @@ from ottla.cli import profiles
 from ottla.cli.connection import OWN_ADDRESSES_ONLY
 from ottla.cli.launch.embedded_services import SERVICES_HOST, SSO_PREFIX
 from ottla.cli.launch.node_directories import node_directory
-from ottla.cli.launch.services_process import REGISTRY_URL
 from ottla.cli.launch.start_settings import SECURE, SECURE_LISTENERS, SECURED_MARK
 from ottla.cli.output.printing import say
-from ottla.cli.service_login import CONNECT_URL, METRICS_URL, SQL_URL
+from ottla.cli.service_login import URL_KEYS
 from ottla.config.addresses import LOCAL_ADDRESSES
 from ottla.config.broker import BrokerConfig
 from ottla.config.local_security import PASSWORD_FILE, PLAIN_LOGIN, client_settings, node_settings, token_settings
@@ -41,7 +40,6 @@ PROPERTIES_FILE: Final = "admin.properties"
 PROFILE: Final = "secure"
 _PASSWORD: Final = re.compile(r"[!#-\[\]-~]+")
 """Printable ASCII that needs no quoting in a JAAS entry."""
-_URL_KEYS: Final = {"registry": REGISTRY_URL, "connect": CONNECT_URL, "sql": SQL_URL, "console": METRICS_URL}
 _DIRECTORY_KEYS: Final = ("log.dirs", "log.dir", "metadata.log.dir")
 
 
@@ -102,7 +100,7 @@ class SecureCluster:
         try:
             known = profiles.read(path)
             name = self._profile_name(known)
-            urls = {key: service_urls[service] for service, key in _URL_KEYS.items() if service in service_urls}
+            urls = {key: service_urls[service] for service, key in URL_KEYS.items() if service in service_urls}
             profile = {"bootstrap.servers": bootstrap, **urls, **self.login, OWN_ADDRESSES_ONLY: "true"}
             profiles.write(
                 path, replace(known, current=known.current or name, profiles=known.profiles | {name: profile})

@@ -15,11 +15,12 @@ import click
 from msgspec.structs import replace
 
 from ottla.cli.connection import DEFAULT_BOOTSTRAP, Connection
+from ottla.cli.launch.services_process import DEFAULT_HOST, SERVICES
 from ottla.cli.manifest import sinks
 from ottla.cli.manifest.brokers import Brokers
 from ottla.cli.manifest.changes import Change, Findings, Phase, Plan
 from ottla.cli.manifest.model import SERVICE_OF, Manifest
-from ottla.cli.service_login import CONNECT_URL, SQL_URL
+from ottla.cli.service_login import URL_KEYS
 from ottla.client._internal import Portal
 
 if TYPE_CHECKING:
@@ -27,11 +28,8 @@ if TYPE_CHECKING:
     from ottla.cli.manifest.queries import Queries
     from ottla.cli.manifest.subjects import Subjects
 
-LOCALHOST: Final = "127.0.0.1"
 WAIT_SECONDS: Final = 120.0
-URL_KEYS: Final = {"registry": "schema.registry.url", "connect": CONNECT_URL, "sql": SQL_URL}
 URL_OPTIONS: Final = {"registry": "--registry", "connect": "--connect-url", "sql": "--sql-url"}
-_LOCAL_PORTS: Final = {"registry": 8081, "connect": 8083, "sql": 8088}
 _OF_BROKERS: Final = ("topic", "group", "quota", "acl")
 
 
@@ -40,13 +38,13 @@ def service_urls(connection: Connection, given: Mapping[str, str | None], servic
 
     A local port counts only for the local broker, so that no manifest is applied to two clusters.
     """
-    is_local = connection.bootstrap.replace("localhost", LOCALHOST) == DEFAULT_BOOTSTRAP
+    is_local = connection.bootstrap.replace("localhost", DEFAULT_HOST) == DEFAULT_BOOTSTRAP
     urls = {}
     for service in services:
         if url := given.get(service) or connection.config.get(URL_KEYS[service]):
             urls[service] = url
-        elif is_local and _is_listening(_LOCAL_PORTS[service]):
-            urls[service] = f"http://{LOCALHOST}:{_LOCAL_PORTS[service]}"
+        elif is_local and _is_listening(port := SERVICES[service].port):
+            urls[service] = f"http://{DEFAULT_HOST}:{port}"
     return urls
 
 
@@ -193,4 +191,4 @@ def _principal(connection: Connection) -> str | None:
 
 def _is_listening(port: int) -> bool:
     with socket.socket() as probe:
-        return probe.connect_ex((LOCALHOST, port)) == 0
+        return probe.connect_ex((DEFAULT_HOST, port)) == 0

@@ -14,9 +14,10 @@ from ottla.cli.errors.messages import explain
 from ottla.cli.manifest import report
 from ottla.cli.manifest.file.documents import ManifestError
 from ottla.cli.manifest.file.reading import read_manifest
-from ottla.cli.manifest.run import URL_KEYS, WAIT_SECONDS, open_run
+from ottla.cli.manifest.run import WAIT_SECONDS, open_run
 from ottla.cli.manifest.startup import ChildSettings
 from ottla.cli.output.printing import say
+from ottla.cli.service_login import URL_KEYS
 from ottla.runtime.children import receive_settings
 
 
