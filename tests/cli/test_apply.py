@@ -75,7 +75,8 @@ class Commands:
 
     def empty(self) -> None:
         self.wait_for_switch()
-        self.apply(self.write(owns=manifests.OWNS), "--allow-losses")
+        registry = {"compatibility": "BACKWARD", "mode": "READWRITE"}
+        self.apply(self.write(owns=manifests.OWNS, registry=registry), "--allow-losses")
 
     def sql(self, text: str) -> Any:
         return ask(f"{self.urls['sql']}/ksql", {"ksql": text})
@@ -133,7 +134,7 @@ def check_history(commands: Commands, seed: int, rounds: int, *, services: bool)
     prefix = names.unique("g").replace("-", "_")
     urls = commands.urls if services else {}
     for _ in range(rounds):
-        layout = manifests.next_layout(layout, random, prefix, services=services)
+        layout = manifests.next_layout(layout, random, prefix, urls=urls)
         commands.apply(
             manifests.write_manifest(layout, random, prefix, commands.directory, services=services), "--allow-losses"
         )
@@ -250,10 +251,58 @@ def test_a_removed_level_leaves_the_other_settings_of_a_subject(commands: Comman
     assert ask(url) == {"normalize": True}
 
 
-def test_a_property_that_a_plan_cannot_compare_gets_a_warning(commands: Commands) -> None:
-    statements = "SET 'ksql.persistence.default.format.key'='JSON';" + SOURCE % ""
-    commands.apply(commands.write(topics={"s": {}}, sql={"statements": statements}))
-    assert "does not show ksql.persistence.default.format.key" in commands.err
+def test_the_global_settings_of_the_registry(commands: Commands) -> None:
+    subject, url = names.unique("subject"), commands.urls["registry"]
+    commands.apply(commands.write(schemas={subject: {"schema": RECORD % ("int", "")}}))
+    incompatible = {subject: {"schema": RECORD % ("boolean", "")}}
+    commands.apply(commands.write(schemas=incompatible, registry={"compatibility": "none", "mode": "READONLY"}))
+    commands("plan", commands.write(owns={"schemas": "*"}), code=1)
+    assert 'declare registry.mode = "READWRITE"' in commands.err
+    ask(f"{url}/mode/{subject}", {"mode": "READWRITE"}, method="PUT")
+    ask(f"{url}/config/{subject}", {"normalize": True}, method="PUT")
+    text = commands("export")
+    assert f"settings of subject {subject}, which are left out: mode, normalize" in commands.err
+    commands.empty()
+    (path := commands.directory / "export.toml").write_text(text)
+    commands.apply(path)
+    assert ask(f"{url}/config") | ask(f"{url}/mode") == {"compatibilityLevel": "NONE", "mode": "READONLY"}
+
+
+def test_default_formats_are_exported_and_compared(commands: Commands) -> None:
+    commands.sql(
+        "SET 'ksql.persistence.default.format.key'='json'; SET 'ksql.persistence.default.format.value'='DELIMITED';"
+        "CREATE STREAM s (k STRING KEY, n INT) WITH (KAFKA_TOPIC='s', PARTITIONS=1);"
+    )
+    exported = commands.export()
+    commands.empty()
+    commands.apply(exported)
+    assert commands.err == ""
+    described = commands.sql("DESCRIBE s;")[0]["sourceDescription"]
+    assert (described["keyFormat"], described["valueFormat"]) == ("JSON", "DELIMITED")
+    exported.write_text(exported.read_text().replace("DELIMITED", "JSON"))
+    commands("plan", exported, code=1)
+    assert "value format" in commands.err
+
+
+def test_a_plan_checks_a_stream_whose_schema_is_only_in_the_registry(commands: Commands) -> None:
+    topic = names.unique("registered")
+
+    def layout(selected: str) -> Path:
+        statements = (
+            f"CREATE STREAM r WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='AVRO');"
+            f"CREATE STREAM copy WITH (VALUE_FORMAT='JSON') AS SELECT {selected} FROM r;"
+        )
+        return commands.write(topics={topic: {}}, sql={"statements": statements})
+
+    versions = f"{commands.urls['registry']}/subjects/{topic}-value/versions"
+    ask(versions, {"schema": RECORD % ("int", "")})
+    commands("plan", layout("b"), code=1)
+    assert "unknown column 'B'" in commands.err
+    commands.apply(layout("a"))
+    # A producer's new field changes neither the plan nor the columns of an export.
+    ask(versions, {"schema": RECORD % ("int", OPTIONAL)})
+    assert commands.changes(layout("a")) == []
+    assert "CREATE STREAM `R` (`A` INT" in commands.export().read_text()
 
 
 def test_a_stream_follows_its_declared_schema(commands: Commands) -> None:
@@ -278,7 +327,7 @@ def test_a_stream_follows_its_declared_schema(commands: Commands) -> None:
 
 def test_secrets_of_connectors(commands: Commands) -> None:
     def sink(password: str, **others: str) -> Path:
-        config = {"connector.class": "HttpSinkConnector", "topics": "idle", "http.api.url": "http://127.0.0.1:9/"}
+        config = {"connector.class": "HttpSinkConnector", "topics": "idle", "http.api.url": commands.urls["registry"]}
         login = {"auth.type": "BASIC", "connection.user": "me", "connection.password": password}
         return commands.write(connectors={"c": {"config": config | login | others}})
 
@@ -304,7 +353,8 @@ def test_a_query_is_replaced_or_recomputed(commands: Commands) -> None:
     def chain(column: str, selected: str, total: str, topic: str = "t") -> Path:
         statements = (
             f"{SOURCE % column} CREATE STREAM f AS SELECT k, n{selected} FROM s;"
-            f"CREATE TABLE t WITH (KAFKA_TOPIC='{topic}') AS SELECT k, {total} AS total FROM f GROUP BY k;"
+            f"CREATE TABLE t WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='AVRO') AS "
+            f"SELECT k, {total} AS total FROM f GROUP BY k;"
         )
         return commands.write(topics={"s": {}}, sql={"statements": statements}, owns={"topics": "*"})
 
@@ -319,6 +369,7 @@ def test_a_query_is_replaced_or_recomputed(commands: Commands) -> None:
     path = chain(", m INT", "", "SUM(n)", "t2")
     assert commands.changes(path) == [
         "recompute table T", "recompute stream F", "delete query of topic t2_v2", "delete topic t2_v2",
+        "delete subject t2_v2-value",
     ]  # fmt: skip
     commands.apply(path, "--allow-losses")
     commands.wait_for_switch()
@@ -326,6 +377,7 @@ def test_a_query_is_replaced_or_recomputed(commands: Commands) -> None:
     assert "still writes the old results to t:" in commands.err
     assert "t2_v2" not in commands.err
     assert commands.topics() == {"s", "F", "F_v2", "t", "t2", "t2_v3"}
+    assert "t2_v2-value" not in ask(f"{commands.urls['registry']}/subjects")
     assert commands("sql", "-o", "ndjson", "-e", "SELECT total FROM t;") == '{"TOTAL":3}\n'
     commands.export()
 
@@ -335,14 +387,15 @@ def test_an_unchecked_change_is_recomputed_only_with_consent(commands: Commands)
 
     def layout(total: str, option: str = "") -> Path:
         statements = (
-            f"CREATE STREAM u (k STRING KEY) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='AVRO'{option});"
+            f"CREATE STREAM u (k STRING KEY) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='PROTOBUF'{option});"
             f"CREATE TABLE v WITH (VALUE_FORMAT='JSON') AS SELECT k, {total} AS n FROM u GROUP BY k;"
         )
         return commands.write(topics={topic: {"partitions": 1}}, sql={"statements": statements})
 
-    ask(f"{commands.urls['registry']}/subjects/{topic}-value/versions", {"schema": RECORD % ("int", "")})
+    schema = {"schemaType": "PROTOBUF", "schema": 'syntax = "proto3"; message R { int32 a = 1; }'}
+    ask(f"{commands.urls['registry']}/subjects/{topic}-value/versions", schema)
     commands.apply(layout("COUNT(*)"))
-    # The columns of a changed stream are inferred again, from a schema that the file lacks.
+    # The columns of a changed stream are inferred again, which for Protobuf only the server can do.
     path = layout("SUM(a)", ", PARTITIONS=1")
     assert "loss" not in commands("plan", path).replace("--allow-losses", "")
     commands("apply", path, code=1)
@@ -361,6 +414,11 @@ def test_a_plan_names_a_failed_sink(commands: Commands) -> None:
     wait_until(lambda: "FAILED" in str(ask(status)), seconds=60, what="the failure", pause=0.2)
     assert commands.changes(path) == []
     assert f"connector {name} has failed" in commands.err
+    [failure] = json.loads(commands("plan", path, "--check", "-o", "json", code=6))["failures"]
+    assert name in failure
+    commands(
+        "plan", commands.write(topics={"s": {}, "new": {}}, connectors={name: {"config": config}}), "--check", code=5
+    )
 
 
 def test_an_export_has_what_later_statements_have_changed(commands: Commands) -> None:

@@ -46,10 +46,11 @@ class Layout:
     schemas: dict[str, tuple[int, str | None]] = field(default_factory=dict)
     connectors: dict[str, dict[str, str]] = field(default_factory=dict)
     sql: tuple[int, int, int] | None = None
+    level: str = "BACKWARD"
 
 
-def next_layout(before: Layout, random: Random, prefix: str, *, services: bool) -> Layout:
-    """Return a layout to which a cluster with the earlier one can be changed."""
+def next_layout(before: Layout, random: Random, prefix: str, *, urls: dict[str, str]) -> Layout:
+    """Return a layout to which a cluster with the earlier one can be changed. ``urls`` are those of its services."""
 
     def some(stem: str) -> list[str]:
         return [f"{prefix}{stem}{number}" for number in range(3) if random.random() < 0.7]
@@ -74,7 +75,8 @@ def next_layout(before: Layout, random: Random, prefix: str, *, services: bool) 
             for user in some("user")
         },
     )
-    if services:
+    if urls:
+        layout.level = random.choice(["BACKWARD", "FORWARD"])
         layout.schemas = {
             name: (before.schemas.get(name, (1,))[0] + random.randint(0, 1), random.choice([None, "FULL", "NONE"]))
             for name in some("subject")
@@ -83,7 +85,7 @@ def next_layout(before: Layout, random: Random, prefix: str, *, services: bool) 
             layout.schemas.pop(f"{prefix}subject1", None)  # It refers to the first.
         layout.connectors = {
             name: {"connector.class": "HttpSinkConnector", "topics": f"{prefix}idle"}
-            | {"http.api.url": f"http://127.0.0.1:9/{random.randint(1, 2)}"}
+            | {"http.api.url": f"{urls['registry']}/{random.randint(1, 2)}"}
             | random.choice([{}, {"batch.max.size": "5"}])
             for name in some("sink")[:2]
         }
@@ -115,6 +117,7 @@ def write_manifest(layout: Layout, random: Random, prefix: str, directory: Path,
             {kind: name or "<default>" for kind, name in zip(("user", "client-id"), entity, strict=False)} | limits
             for entity, limits in layout.quotas.items()
         ],
+        "registry": {"compatibility": layout.level} if services else {},
         "schemas": {
             name: _subject(name, *subject, random, directory) for name, subject in reversed(layout.schemas.items())
         },
@@ -172,11 +175,12 @@ def observed(node: ApacheNode | OttlaNode, urls: dict[str, str], prefix: str) ->
 
 
 def _observe_services(layout: Layout, urls: dict[str, str], prefix: str) -> None:
+    layout.level = ask(f"{urls['registry']}/config")["compatibilityLevel"]
     for name in ask(f"{urls['registry']}/subjects"):
         schema = json.loads(ask(f"{urls['registry']}/subjects/{name}/versions/latest")["schema"])
         level = ask(f"{urls['registry']}/config/{name}?defaultToGlobal=true")["compatibilityLevel"]
         fields = [each for each in schema["fields"] if each["name"] != "part"]
-        layout.schemas[name] = (len(fields), None if level == "BACKWARD" else level)
+        layout.schemas[name] = (len(fields), None if level == layout.level else level)
     for name in ask(f"{urls['connect']}/connectors"):
         layout.connectors[name] = ask(f"{urls['connect']}/connectors/{name}/config")
         assert layout.connectors[name].pop("name") == name

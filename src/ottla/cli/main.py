@@ -17,7 +17,8 @@ from ottla import __version__
 
 EXIT_CODES: Final = (
     "Exit codes: 0 success, 1 failure, 2 invalid usage or configuration, 3 cluster unreachable, "
-    "4 `connect verify` cannot tell, 5 `plan --check` found changes, 130 interrupted, 141 broken pipe on stdout."
+    "4 `connect verify` cannot tell, 5 `plan --check` found changes, 6 `plan --check` found failures, "
+    "130 interrupted, 141 broken pipe on stdout."
 )
 
 COMMANDS: Final = {

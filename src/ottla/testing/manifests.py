@@ -20,6 +20,6 @@ def apply_manifest(path: Path, client_config: Mapping[str, str], url_of: Callabl
             plan = run.plan()
             report.say_warnings(plan)
             report.check_valid(plan)
-            report.carry_out(run, plan, [], WAIT_SECONDS)
+            report.carry_out(run, plan, [], WAIT_SECONDS, allow_losses=True)
     except click.ClickException as error:
         raise RuntimeError(f"{path} cannot be applied: {error.message}") from None

@@ -12,7 +12,7 @@ import click
 from ottla.cli.options import Failure
 from ottla.cli.output.rows import SchemaCheck, SchemaDescription, SchemaReference, SchemaRow, SchemaSetting
 from ottla.formats.json_text import without_comments
-from ottla.formats.registry_client import RegistryClient, RegistryClientError
+from ottla.formats.registry_client import RegisteredSchema, RegistryClient, RegistryClientError
 from ottla.formats.schema_files import decode_schema
 
 PAGE: Final = 1000
@@ -26,6 +26,8 @@ FIXES: Final[Mapping[int, str]] = {
     42205: "`ottla schema mode` shows the current mode.",
     42206: "first delete the schemas that reference this one.",
 }
+NOT_SET: Final = (40401, 40408, 40409)
+"""The error codes for a subject without a configuration or a mode of its own."""
 CREDENTIALS_FIX: Final = "set basic.auth.user.info=USER:PASSWORD or bearer.auth.token in the profile, or with -X."
 
 
@@ -48,6 +50,15 @@ class Registry:
     def subjects(self) -> list[str]:
         """Return the names of all subjects."""
         return list(self._ask("GET", "/subjects"))
+
+    def contexts(self) -> list[str]:
+        """Return the contexts other than the default one, as their settings are addressed: ``:.name:``."""
+        try:
+            return [f":{name}:" for name in self._client.ask("GET", "/contexts") if name != "."]
+        except RegistryClientError as error:
+            if error.status != 404:  # Not every registry has contexts.
+                raise failure_of(error) from None
+            return []
 
     def schemas(self, *, latest_only: bool, deleted: bool) -> list[SchemaRow]:
         """Return the schemas of all subjects, in the order of their names."""
@@ -74,6 +85,13 @@ class Registry:
         """Return a schema by its version; a deleted one, too, unless it is the latest."""
         deleted = _flag(version.isdecimal())
         return _described(self._ask("GET", f"/subjects/{_part(subject)}/versions/{_part(version)}?deleted={deleted}"))
+
+    def latest(self, subject: str) -> RegisteredSchema:
+        """Return the newest schema of a subject, with the texts of its references."""
+        try:
+            return self._client.latest(subject)
+        except RegistryClientError as error:
+            raise failure_of(error) from None
 
     def by_id(self, number: int) -> SchemaDescription:
         """Return a schema by its id."""
@@ -129,10 +147,23 @@ class Registry:
         try:
             return SchemaSetting(subject=subject, value=self._client.ask("GET", path)[key], inherited=False)
         except (RegistryClientError, KeyError) as error:
-            if subject is None or getattr(error, "code", 0) not in (0, 40401, 40408, 40409):
+            if subject is None or getattr(error, "code", 0) not in (0, *NOT_SET):
                 raise failure_of(error) from None
         found = self._ask("GET", f"{path}?defaultToGlobal=true")
         return SchemaSetting(subject=subject, value=found[key], inherited=True)
+
+    def own_settings(self, subject: str | None) -> dict[str, Any]:
+        """Return the configuration and the ``mode`` of a subject, a context or the registry, without inherited ones."""
+        settings: dict[str, Any] = {}
+        for name in ("config", "mode"):
+            try:
+                settings |= self._client.ask("GET", _scope(name, subject))
+            except RegistryClientError as error:
+                if subject is None or error.code not in NOT_SET:
+                    raise failure_of(error) from None
+        if "compatibilityLevel" in settings:
+            settings["compatibility"] = settings.pop("compatibilityLevel")
+        return settings
 
     def put_setting(self, name: str, subject: str | None, value: str) -> None:
         """Set what ``setting`` returns."""

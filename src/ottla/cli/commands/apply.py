@@ -18,7 +18,8 @@ if TYPE_CHECKING:
     from ottla.cli.manifest.run import Run
 
 DIFFERS: Final = 5
-"""The exit code of `ottla plan --check`."""
+HAS_FAILURES: Final = 6
+"""The exit codes of `ottla plan --check`. Changes come first, because they may be the repair."""
 _SERVICES: Final = {
     "registry": ("--registry", "SCHEMA_REGISTRY_URL", "schema.registry.url", "The schema registry."),
     "connect": ("--connect-url", "KAFKA_CONNECT_URL", "ottla.connect.url", "A Connect worker."),
@@ -51,7 +52,12 @@ def service_options(function: Callable[..., Any]) -> Callable[..., Any]:
 
 @click.command(name="plan", context_settings=HELP_NAMES)
 @file_argument
-@click.option("--check", is_flag=True, help=f"Exit with {DIFFERS} if the cluster differs from the file.")
+@click.option(
+    "--check",
+    is_flag=True,
+    help=f"Exit with {DIFFERS} if the cluster differs from the file, or else with {HAS_FAILURES} if one of its "
+    "connectors or queries has failed.",
+)
 @service_options
 @output_option(PlanReport)
 def plan(file: str, *, check: bool, connection: Connection, urls: dict[str, str], output: str) -> int:
@@ -66,7 +72,9 @@ def plan(file: str, *, check: bool, connection: Connection, urls: dict[str, str]
     report.show_plan(planned, output)
     report.say_warnings(planned)
     report.check_valid(planned)
-    return DIFFERS if check and planned.changes else 0
+    if check and planned.changes:
+        return DIFFERS
+    return HAS_FAILURES if check and planned.failures else 0
 
 
 @click.command(name="apply", context_settings=HELP_NAMES)

@@ -18,6 +18,8 @@ UNSET: Final = "(not set)"
 class Phase(IntEnum):
     """Each phase needs only earlier ones. Deletions come late, so a failure leaves too much rather than too little."""
 
+    REGISTRY = auto()
+    """Its compatibility level, and the mode READWRITE."""
     SCHEMAS = auto()
     """Before the topics, so that a validated topic never refuses a record for want of its schema."""
     TOPICS = auto()
@@ -35,6 +37,7 @@ class Phase(IntEnum):
     """After the sinks, because it waits for the last recomputation."""
     OLD_TOPICS = auto()
     OLD_SCHEMAS = auto()
+    READ_ONLY_REGISTRY = auto()
     RESTRICTIONS = auto()
     """The new ACLs that can take a permission away, also from the user that applies them."""
     OLD_ACLS = auto()
@@ -61,6 +64,8 @@ class Findings(Struct):
 
     problems: list[str] = field(default_factory=list)
     warnings: list[str] = field(default_factory=list)
+    failures: list[str] = field(default_factory=list)
+    """The declared connectors and queries that do not run. Applying the same file again does not start them."""
 
 
 class Plan(Struct, frozen=True, kw_only=True):
@@ -69,6 +74,7 @@ class Plan(Struct, frozen=True, kw_only=True):
     changes: tuple[Change[object], ...]
     problems: tuple[str, ...]
     warnings: tuple[str, ...]
+    failures: tuple[str, ...]
 
     @classmethod
     def of(cls, changes: Iterable[Change[object]], findings: Findings) -> "Plan":
@@ -77,6 +83,7 @@ class Plan(Struct, frozen=True, kw_only=True):
             changes=tuple(sorted(changes, key=lambda change: change.phase)),
             problems=tuple(dict.fromkeys(findings.problems)),
             warnings=tuple(dict.fromkeys(findings.warnings)),
+            failures=tuple(findings.failures),
         )
 
     @property

@@ -53,7 +53,7 @@ class Connectors:
         unchanged = self._declared.connectors.keys() - {change.name for change in changes}
         for row in self._client.connectors() if unchanged else ():
             if row.connector in unchanged and "FAILED" in (row.state, *(task.state for task in row.tasks)):
-                findings.warnings.append(
+                findings.failures.append(
                     f"connector {row.connector} has failed: `ottla connect status {row.connector}` shows why"
                 )
         return changes

@@ -16,6 +16,8 @@ SECTIONS: Final[tuple[Section, ...]] = ("topics", "groups", "schemas", "acls", "
 SERVICE_OF: Final[Mapping[Section, str]] = {"schemas": "registry", "connectors": "connect", "sql": "sql"}
 DEFAULT_ENTITY: Final = "<default>"
 """The name of a quota's default entity, as in Apache Kafka's tools."""
+REGISTRY_MODES: Final = ("READWRITE", "READONLY", "READONLY_OVERRIDE")
+"""The other modes are steps of a migration, in which a schema has to come with its id."""
 
 Settings = Mapping[str, str]
 QuotaEntity = tuple[tuple[str, str | None], ...]
@@ -57,10 +59,15 @@ class Subject(Struct, frozen=True, kw_only=True):
 
 
 class Manifest(Struct, frozen=True, kw_only=True):
-    """``owns`` has, by section, the patterns of the names that are deleted unless they are declared."""
+    """``owns`` has, by section, the patterns of the names that are deleted unless they are declared.
+
+    ``registry`` has the global ``compatibility`` and ``mode``. All files of a cluster share them, so one that is not
+    declared stays as it is.
+    """
 
     topics: Mapping[str, Topic] = {}
     groups: Mapping[str, Settings] = {}
+    registry: Settings = {}
     schemas: Mapping[str, Subject] = {}
     acls: tuple[AclBinding, ...] = ()
     quotas: Mapping[QuotaEntity, Mapping[str, float]] = {}
@@ -70,7 +77,7 @@ class Manifest(Struct, frozen=True, kw_only=True):
 
     def has(self, section: Section) -> bool:
         """Return True if the manifest says anything about a section. Nothing else of a cluster is read."""
-        return bool(getattr(self, section) or self.owns.get(section))
+        return bool(getattr(self, section) or self.owns.get(section) or (section == "schemas" and self.registry))
 
     def is_owner(self, section: Section, name: str) -> bool:
         return any(fnmatchcase(name, pattern) for pattern in self.owns.get(section, ()))
@@ -82,8 +89,13 @@ class Manifest(Struct, frozen=True, kw_only=True):
 
     @property
     def consulted_services(self) -> set[str]:
-        """Those services, and the ones that have to say which topics they use before any is deleted."""
-        return {*self.services, *(("connect", "sql") if self.deletes_by_topic else ())}
+        """Those services, and the ones that are asked if their addresses are known."""
+        consulted = set(self.services)
+        if self.deletes_by_topic:
+            consulted |= {"connect", "sql"}  # For the topics that they use.
+        if self.sql:
+            consulted.add("registry")  # For the schemas that streams infer their columns from.
+        return consulted
 
     @property
     def deletes_by_topic(self) -> bool:

@@ -1,13 +1,14 @@
 """The SQL of a manifest on a SQL server, through ksqlDB's API."""
 
 import time
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection
 from typing import Final
 
 from ottla.cli.manifest.changes import Change, Findings
-from ottla.cli.manifest.model import Manifest, Topic
-from ottla.cli.manifest.sql.difference import SqlPlan, SqlRequest, exported_statements, plan_sql
-from ottla.cli.manifest.sql.rehearsal import needs_recomputation, recomputation_reason
+from ottla.cli.manifest.model import Manifest
+from ottla.cli.manifest.sql.difference import SqlPlan, SqlRequest, plan_sql
+from ottla.cli.manifest.sql.export import exported_statements
+from ottla.cli.manifest.sql.rehearsal import LatestSchema, needs_recomputation, recomputation_reason
 from ottla.cli.manifest.sql.server import LOOKUPS, Server, server_of
 from ottla.cli.manifest.sql.statements import Statement, quoted
 from ottla.cli.options import Failure
@@ -24,11 +25,11 @@ class Queries:
         self._client = client
         self._declared = declared
 
-    def export(self, topics: Mapping[str, Topic], findings: Findings) -> tuple[Statement, ...]:
-        return exported_statements(self._read(), topics, findings)
+    def export(self, others: Manifest, findings: Findings) -> tuple[Statement, ...]:
+        return exported_statements(self._read(), others, findings)
 
-    def plan(self, topics: Collection[str], findings: Findings) -> SqlPlan:
-        return plan_sql(self._declared, self._read(), topics, findings)
+    def plan(self, topics: Collection[str], findings: Findings, registry: LatestSchema | None) -> SqlPlan:
+        return plan_sql(self._declared, self._read(), topics, findings, registry)
 
     def make(
         self, change: Change[SqlRequest], wait_seconds: float, tell: Callable[[str], None], *, allow_losses: bool
@@ -57,8 +58,11 @@ class Queries:
     def terminate_writer(self, topic: str, wait_seconds: float, tell: Callable[[str], None]) -> None:
         """Terminate the query that writes a topic, when a recomputation has replaced it."""
         for attempt in range(round(wait_seconds / RETRY_SECONDS) + 1):
-            for query in self._listed():
-                if query.get("recomputation") == "REPLACED" and topic in query["sinkKafkaTopics"]:
+            writers = [query for query in self._listed() if topic in query.get("sinkKafkaTopics", ())]
+            if not writers:
+                return  # It has ended with the replaced query whose topic it read.
+            for query in writers:
+                if query.get("recomputation") == "REPLACED":
                     self._client.run(f"TERMINATE {quoted(query['id'])};", {}, {})
                     return
             if attempt == 0:

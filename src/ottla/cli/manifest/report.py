@@ -39,7 +39,9 @@ def show_plan(plan: Plan, output: str, applied: int = 0) -> None:
         )
         for position, change in enumerate(plan.changes)
     ]
-    report = PlanReport(changes=rows, problems=list(plan.problems), warnings=list(plan.warnings))
+    report = PlanReport(
+        changes=rows, problems=list(plan.problems), warnings=list(plan.warnings), failures=list(plan.failures)
+    )
     print_data(output, msgspec.to_builtins(report))
 
 
@@ -57,7 +59,7 @@ def plan_text(plan: Plan, paint: Callable[[str, str], str] = lambda text, _: tex
 
 
 def say_warnings(plan: Plan) -> None:
-    for warning in plan.warnings:
+    for warning in (*plan.warnings, *plan.failures):
         say(f"warning: {warning}")
 
 

@@ -96,16 +96,18 @@ class Run:
                 deleted = [change.name for change in of_connectors if change.action == "delete"]
                 in_use |= self._connectors.topics_in_use(deleted)
         if "sql" in consulted:
-            sql = self._queries.plan(existing, findings)
+            # A new or changed source may register newer schemas before the statements run.
+            knows_schemas = "registry" in consulted and all(change.phase is not Phase.SOURCES for change in changes)
+            sql = self._queries.plan(existing, findings, self._subjects.latest if knows_schemas else None)
             changes += sql.changes
             in_sql = sql.topics
             in_use |= in_sql
-            changes += sql.cleanup
+            changes += [change for change in sql.cleanup if change.kind != "subject" or self._is_new(change.name)]
             changed = [change.name for change in changes if change.kind == "connector"]
             findings.warnings += sinks.unreadable_results(declared, sql.results, changed)
         findings.warnings += sinks.missing_topics(declared, existing | in_sql)
         deletions = self._portal.run(self._brokers.plan_deletions(in_use))
-        for service in sorted(declared.consulted_services - consulted) if deletions else ():
+        for service in sorted({"connect", "sql"} - consulted) if deletions else ():
             findings.warnings.append(f"without {URL_OPTIONS[service]}, a topic is deleted even if that service uses it")
         if declared.has("schemas"):
             remaining = existing.difference(change.name for change in deletions).union(declared.topics, in_use)
@@ -135,12 +137,17 @@ class Run:
     def export(self, findings: Findings) -> Manifest:
         """Return the manifest of the cluster, with the services whose URLs this run has."""
         manifest = self._portal.run(self._brokers.export(findings))
+        if "registry" in self._urls:
+            of_registry = self._subjects.export(findings)
+            manifest = replace(manifest, registry=of_registry.registry, schemas=of_registry.schemas)
         return replace(
             manifest,
-            schemas=self._subjects.export() if "registry" in self._urls else {},
             connectors=self._connectors.export(findings) if "connect" in self._urls else {},
-            sql=self._queries.export(manifest.topics, findings) if "sql" in self._urls else (),
+            sql=self._queries.export(manifest, findings) if "sql" in self._urls else (),
         )
+
+    def _is_new(self, subject: str) -> bool:
+        return "registry" in self._urls and self._subjects.is_new(subject)
 
     def _make(
         self, change: Change[Any], wait_seconds: float, tell: Callable[[str], None], *, allow_losses: bool
@@ -149,6 +156,8 @@ class Run:
             self._queries.make(change, wait_seconds, tell, allow_losses=allow_losses)
         elif change.phase is Phase.OLD_QUERIES:
             self._queries.terminate_writer(change.name, wait_seconds, tell)
+        elif change.kind == "registry":
+            self._subjects.set_global(change)
         elif change.kind == "subject":
             self._subjects.make(change)
         elif change.kind == "connector":

@@ -11,9 +11,11 @@ from msgspec import Struct
 
 from ottla.cli.manifest.changes import Change, Findings, Phase, setting_details
 from ottla.cli.manifest.difference import is_internal
-from ottla.cli.manifest.model import Manifest, Reference, Schema, Subject
+from ottla.cli.manifest.model import Manifest, Reference, Schema, Settings, Subject
 
 UNCHECKED: Final = "NONE"
+WRITABLE: Final = "READWRITE"
+REGISTRY_DEFAULTS: Final = {"compatibility": "BACKWARD", "mode": WRITABLE}
 
 
 class SubjectUpdate(Struct, frozen=True, kw_only=True):
@@ -26,6 +28,21 @@ class SubjectUpdate(Struct, frozen=True, kw_only=True):
     before: str | None
     during: str | None
     after: str | None
+
+
+def registry_changes(declared: Settings, live: Settings) -> Iterator[Change[str]]:
+    """Yield the changes of the global settings. A registry is opened before all other changes, and closed after."""
+    for name in ("mode", "compatibility"):
+        value = declared.get(name, live[name])
+        if value != live[name]:
+            yield Change(
+                phase=Phase.READ_ONLY_REGISTRY if name == "mode" and value != WRITABLE else Phase.REGISTRY,
+                action="update",
+                kind="registry",
+                name=name,
+                request=value,
+                details=(f"{live[name]} -> {value}",),
+            )
 
 
 def in_reference_order(subjects: Mapping[str, Subject]) -> list[str]:

@@ -1,6 +1,7 @@
 """The subjects of a manifest in a schema registry, through Confluent's API."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Iterator, Mapping
+from functools import cached_property
 from typing import Any
 
 import msgspec
@@ -9,8 +10,9 @@ from ottla.cli.calls.schemas import Registry, RegistryFailure
 from ottla.cli.manifest import schemas
 from ottla.cli.manifest.changes import Change, Findings
 from ottla.cli.manifest.difference import is_internal
-from ottla.cli.manifest.model import Manifest, Reference, Schema, Subject
+from ottla.cli.manifest.model import REGISTRY_MODES, Manifest, Reference, Schema, Subject
 from ottla.cli.manifest.schemas import SubjectUpdate
+from ottla.formats.registry_client import RegisteredSchema
 
 
 class Subjects:
@@ -21,35 +23,69 @@ class Subjects:
         self._declared = declared
         self._versions: dict[tuple[str, int], int] = {}
         """The registry's version of each declared schema that it has, by subject and position."""
+        self._latest: dict[str, RegisteredSchema | None] = {}
 
-    def export(self) -> dict[str, Subject]:
-        return {
-            name: Subject(versions=subject.versions, compatibility=self._own_level(name))
-            for name, subject in self._read().items()
-            if not is_internal(schemas.topic_of(name))
+    def export(self, findings: Findings) -> Manifest:
+        """Return the subjects, and the global settings that are not the default."""
+        subjects = {}
+        for name, subject in self._read().items():
+            if not is_internal(schemas.topic_of(name)):
+                own = self._registry.own_settings(name)
+                subjects[name] = Subject(versions=subject.versions, compatibility=own.pop("compatibility", None))
+                findings.warnings += _left_out(f"subject {name}", own)
+        for context in self._registry.contexts():
+            findings.warnings += _left_out(f"context {context}", self._registry.own_settings(context))
+        settings = {key: value for key, value in self._global.items() if value != schemas.REGISTRY_DEFAULTS.get(key)}
+        kept = {
+            key: value
+            for key, value in settings.items()
+            if key == "compatibility" or (key == "mode" and value in REGISTRY_MODES)
         }
+        findings.warnings += _left_out("the registry", settings.keys() - kept)
+        return Manifest(registry=kept, schemas=subjects)
 
-    def plan(self, topics: Collection[str], findings: Findings) -> list[Change[SubjectUpdate | None]]:
+    def plan(self, topics: Collection[str], findings: Findings) -> list[Change[Any]]:
         """Return the changes. ``topics`` are those that the cluster has afterwards."""
         declared = self._declared
-        existing = set(self._registry.subjects())
-        changes: list[Change[SubjectUpdate]] = []
+        updates: list[Change[SubjectUpdate]] = []
         for name in schemas.in_reference_order(declared.schemas):
             try:
-                change = self._plan_subject(name, findings, exists=name in existing)
+                change = self._plan_subject(name, findings, exists=name in self._existing)
                 if change is not None:
-                    changes.append(change)
-                    self._check(change, changes)
+                    updates.append(change)
+                    self._check(change, updates)
             except (RegistryFailure, ValueError) as error:
                 findings.problems.append(f"subject {name}: {error}")
-        if not declared.owns.get("schemas"):
-            return [*changes]
-        return [*changes, *schemas.subject_deletions(declared, self._read(), topics)]
+        changes: list[Change[Any]] = [*updates]
+        if declared.registry:
+            changes += schemas.registry_changes(declared.registry, self._global)
+        if declared.owns.get("schemas"):
+            changes += schemas.subject_deletions(declared, self._read(), topics)
+        findings.problems += filter(None, map(self._refusal_by_mode, changes))
+        return changes
+
+    def is_new(self, name: str) -> bool:
+        """Return True if neither the manifest nor, at the time of the plan, the registry has a subject."""
+        return name not in self._declared.schemas and name not in self._existing
+
+    def latest(self, name: str) -> RegisteredSchema | None:
+        """Return the registry's newest schema of a subject; None if it has none, or hides it from the user."""
+        if name not in self._latest:
+            try:
+                self._latest[name] = self._registry.latest(name)
+            except RegistryFailure:
+                self._latest[name] = None
+        return self._latest[name]
+
+    def set_global(self, change: Change[str]) -> None:
+        self._registry.put_setting("mode" if change.name == "mode" else "config", None, change.request)
 
     def make(self, change: Change[SubjectUpdate | None]) -> None:
         name, update = change.name, change.request
         if update is None:
-            self._registry.delete(name, None, permanent=False)
+            # A query that has written nothing may not have registered its subject.
+            if name in self._existing or name in self._registry.subjects():
+                self._registry.delete(name, None, permanent=False)
             return
         self._set_level(name, update.before, update.during)
         for position in update.positions:
@@ -57,6 +93,28 @@ class Subjects:
             assert body is not None, "subjects are registered in the order of their references"
             self._versions[name, position] = self._registry.register(name, body, normalize=False).version
         self._set_level(name, update.during, update.after)
+
+    @cached_property
+    def _existing(self) -> set[str]:
+        return set(self._registry.subjects())
+
+    @cached_property
+    def _global(self) -> dict[str, Any]:
+        return self._registry.own_settings(None)
+
+    def _refusal_by_mode(self, change: Change[Any]) -> str | None:
+        """Return why the registry would not take a change."""
+        if change.kind == "registry" and change.name == "mode":
+            return None
+        mode = self._registry.setting("mode", change.name if change.kind == "subject" else None)
+        is_global = mode.inherited or mode.subject is None
+        if mode.value == schemas.WRITABLE or (is_global and self._declared.registry.get("mode") == schemas.WRITABLE):
+            return None
+        registers = isinstance(change.request, SubjectUpdate) and change.request.positions
+        if not registers and not mode.value.startswith("READONLY"):
+            return None
+        remedy = f'declare registry.mode = "{schemas.WRITABLE}"' if is_global else "see `ottla schema mode`"
+        return f"{change.kind} {change.name}: the mode {mode.value} does not allow this change; {remedy}"
 
     def _plan_subject(self, name: str, findings: Findings, *, exists: bool) -> Change[SubjectUpdate] | None:
         subject = self._declared.schemas[name]
@@ -75,10 +133,9 @@ class Subjects:
         name, update = change.name, change.request
         if not update.positions:
             return
-        if (mode := self._registry.setting("mode", name).value) != "READWRITE":
-            raise ValueError(f"it takes no new version in the mode {mode}; see `ottla schema mode`")
         body = self._body(self._declared.schemas[name].versions[update.positions[0]])
-        if body is None or len(update.positions) > 1 or update.during != update.before:
+        has_new_level = update.during != update.before or self._new_global_level() is not None
+        if body is None or len(update.positions) > 1 or has_new_level:
             self._rehearse(planned)
             return
         answer = self._registry.check(name, body, None, normalize=False)
@@ -93,7 +150,7 @@ class Subjects:
         versions = dict(self._versions)
         for change in planned:
             name, update = change.name, change.request
-            level = update.during or self._registry.setting("config", None).value
+            level = update.during or self._new_global_level() or self._registry.setting("config", None).value
             for position in update.positions:
                 body = self._body(self._declared.schemas[name].versions[position], versions)
                 if body is None:
@@ -104,6 +161,10 @@ class Subjects:
                     if change is planned[-1]:
                         raise
                     break
+
+    def _new_global_level(self) -> str | None:
+        level = self._declared.registry.get("compatibility")
+        return None if level is None or level == self._global["compatibility"] else level
 
     def _body(self, schema: Schema, known: Mapping[tuple[str, int], int] | None = None) -> dict[str, Any] | None:
         """Return the request for a schema; None if it refers to a declared one that is not registered yet."""
@@ -144,3 +205,8 @@ class Subjects:
             )
             versions.setdefault(stored["subject"], []).append(schema)
         return {name: Subject(versions=tuple(own)) for name, own in versions.items()}
+
+
+def _left_out(owner: str, settings: Collection[str]) -> Iterator[str]:
+    if settings:
+        yield f"a manifest cannot declare these settings of {owner}, which are left out: {', '.join(sorted(settings))}"

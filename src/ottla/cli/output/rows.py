@@ -388,3 +388,4 @@ class PlanReport(Struct, frozen=True, kw_only=True):
     changes: list[ChangeRow]
     problems: list[str]
     warnings: list[str]
+    failures: list[str]

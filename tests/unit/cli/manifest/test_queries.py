@@ -1,14 +1,17 @@
 """The plans of SQL statements, and the warnings about the sinks of their topics."""
 
 import json
+from unittest.mock import Mock
 
 import pytest
 from msgspec.structs import replace
 
 from ottla.cli.manifest import sinks
 from ottla.cli.manifest.changes import Findings
-from ottla.cli.manifest.model import Manifest, Schema, Subject
+from ottla.cli.manifest.model import Manifest, Schema, Subject, Topic
+from ottla.cli.manifest.queries import Queries
 from ottla.cli.manifest.sql.difference import SqlPlan, plan_sql
+from ottla.cli.manifest.sql.export import exported_statements
 from ottla.cli.manifest.sql.server import Server
 from ottla.cli.manifest.sql.statements import Statement, parse_scripts
 from ottla.sql.parser.data_types import parse_data_type
@@ -63,7 +66,9 @@ def test_a_changed_dependant_leaves_nothing_of_its_first_recomputation() -> None
     assert steps(plan) == [
         "recompute table TOTALS", "recompute table BIG", "delete query of topic BIG_v2", "delete topic BIG_v2",
     ]  # fmt: skip
-    assert warnings == []
+    assert warnings == [
+        "table BIG is computed twice, only to move it to big.new: with KAFKA_TOPIC='BIG_v2' it is computed once"
+    ]
     assert "CREATE OR REPLACE" not in str([change.details for change in plan.changes])
 
 
@@ -100,9 +105,39 @@ def test_a_field_in_the_middle_of_a_schema_gets_a_warning_whose_remedies_work() 
         assert (steps(plan), warnings) == (["update stream S"], [])
 
 
-def test_a_failed_query_is_named() -> None:
-    _, warnings = planned(declared_chain(sink="BIG"), replace(chain(), failed=frozenset({"Q_BIG"})))
-    assert warnings == ["the query of BIG has failed: run EXPLAIN Q_BIG to see why"]
+def test_a_dependant_does_not_move_to_a_topic_that_the_file_creates_first() -> None:
+    declared = declared_chain("2 * n", "totals.new", "BIG_v2", sink="BIG_v2")
+    compacted = Topic(config={"cleanup.policy": "compact"})
+    _, warnings = planned(replace(declared, topics={"totals.new": compacted, "BIG_v2": compacted}), chain())
+    assert warnings[1:] == ["connector c reads BIG_v2, but a recomputation moves BIG to BIG_v3"]
+
+
+def test_a_failed_and_a_terminated_query_are_failures() -> None:
+    source, totals, big = chain().statements
+    server = Server(statements=(source, replace(totals, query_id=None), big), failed=frozenset({"Q_BIG"}))
+    plan_sql(declared_chain(sink="BIG"), server, {"s"}, findings := Findings())
+    assert findings.failures == [
+        "the query of TOTALS was terminated: to start it again, run RECOMPUTE TABLE TOTALS",
+        "the query of BIG has failed: run EXPLAIN Q_BIG to see why",
+    ]
+
+
+def test_a_property_that_a_plan_cannot_compare_gets_a_warning() -> None:
+    _, [warning] = planned(manifest("SET 'ottla.join.grace.ms'='5';" + SOURCE), chain())
+    assert "does not show ottla.join.grace.ms" in warning
+
+
+def test_an_export_names_what_would_differ_on_another_cluster() -> None:
+    source = running(SOURCE.replace("n BIGINT", "n BIGINT, m BIGINT"), "s", "N", "M")
+    everything = running("CREATE STREAM a AS SELECT * FROM s;", "A")
+    joined = "CREATE STREAM j AS SELECT s.k AS k, s.n AS n, s.m AS m FROM s JOIN a WITHIN 1 HOUR ON s.k = a.k;"
+    server = Server(statements=(source, everything, running(joined, "J", "N", "M")))
+    exported_statements(server, Manifest(), findings := Findings())
+    assert [warning.partition(", add it")[0] for warning in findings.warnings] == [
+        "on another cluster, A would also select the newer columns M",
+        "the server does not show ksql.persistence.wrap.single.values: if that was SET for A",
+        "the server does not show ottla.join.grace.ms or ottla.join.repartition: if that was SET for J",
+    ]
 
 
 @pytest.mark.parametrize(
@@ -136,3 +171,9 @@ def test_a_converter_has_to_fit_the_format(written: str, settings: dict[str, str
     assert [f"the values of TOTALS, which have the format {written}" in each for each in warnings] == [True] * (
         not fits
     )
+
+
+def test_an_interim_query_that_has_ended_with_its_source_is_not_waited_for() -> None:
+    client = Mock(run=Mock(return_value=[{"queries": [{"id": "Q", "sinkKafkaTopics": ["BIG_v3"]}]}]))
+    Queries(client, Manifest()).terminate_writer("BIG_v2", 0, print)
+    client.run.assert_called_once()

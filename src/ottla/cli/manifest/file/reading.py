@@ -14,6 +14,7 @@ from ottla.cli.calls.user_names import parse_user
 from ottla.cli.manifest.file.documents import ManifestError, Value, parse_toml, parse_yaml
 from ottla.cli.manifest.model import (
     DEFAULT_ENTITY,
+    REGISTRY_MODES,
     SECTIONS,
     Manifest,
     QuotaEntity,
@@ -48,6 +49,7 @@ _LEVELS: Final = (
     "NONE",
     *(f"{way}{reach}" for way in ("BACKWARD", "FORWARD", "FULL") for reach in ("", "_TRANSITIVE")),
 )
+_REGISTRY_CHOICES: Final = {"compatibility": _LEVELS, "mode": REGISTRY_MODES}
 
 
 def read_manifest(path: Path) -> Manifest:
@@ -69,7 +71,7 @@ def read_manifest(path: Path) -> Manifest:
 
 
 def _manifest(root: Value, directory: Path) -> Manifest:
-    parts = root.table((*SECTIONS, "owns"))
+    parts = root.table((*SECTIONS, "registry", "owns"))
 
     def part(name: str) -> Value:
         return parts.get(name, Value(None, root.file))
@@ -78,6 +80,7 @@ def _manifest(root: Value, directory: Path) -> Manifest:
     return Manifest(
         topics={name: _topic(name, value) for name, value in part("topics").table().items()},
         groups={name: _group(value) for name, value in part("groups").table().items()},
+        registry=_registry(part("registry")),
         schemas=_subjects(part("schemas"), directory),
         acls=tuple(dict.fromkeys(acl for value in part("acls").items() for acl in _acls(value))),
         quotas=_quotas(part("quotas")),
@@ -110,6 +113,11 @@ def _kafka_settings(fields: Mapping[str, Value]) -> Settings:
         with _at(value):
             settings |= without_units({name: value.text()})
     return settings
+
+
+def _registry(section: Value) -> Settings:
+    fields = section.table(_REGISTRY_CHOICES)
+    return {key: _choice(value, _REGISTRY_CHOICES[key]) for key, value in fields.items()}
 
 
 def _subjects(section: Value, directory: Path) -> dict[str, Subject]:

@@ -29,6 +29,7 @@ def manifest_text(manifest: Manifest, file_format: str, findings: Findings) -> s
                 for name, topic in manifest.topics.items()
             },
             "groups": {name: {"config": config} for name, config in manifest.groups.items()},
+            "registry": manifest.registry,
             "schemas": _subjects(manifest.schemas),
             "acls": _acls(manifest.acls, findings),
             "quotas": [

@@ -14,7 +14,7 @@ from msgspec.structs import replace
 from ottla.cli.manifest.changes import Action, Change, Findings, Phase
 from ottla.cli.manifest.difference import is_sink, sink_topics
 from ottla.cli.manifest.model import Manifest, Topic
-from ottla.cli.manifest.sql.rehearsal import Outcome, Rehearsal
+from ottla.cli.manifest.sql.rehearsal import LatestSchema, Outcome, Rehearsal
 from ottla.cli.manifest.sql.server import PROCESSING_LOG, Server, is_builtin, own_properties
 from ottla.cli.manifest.sql.statements import (
     Statement,
@@ -28,11 +28,14 @@ from ottla.cli.manifest.sql.statements import (
 from ottla.masking.statements import masked_statements
 from ottla.sql.errors import SqlError
 from ottla.sql.metastore.options import topic_options
+from ottla.sql.metastore.with_clause import DEFAULT_FORMATS
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.plan.relation import Relation
 from ottla.sql.properties import STREAMS_PROPERTIES
 
 _OLD_RESULTS: Final = "keep getting the old results until you move them to the new topics"
+_COMPARED: Final = STREAMS_PROPERTIES.union(DEFAULT_FORMATS.values())
+"""The properties that a server shows, or whose results it shows."""
 
 
 class SqlRequest(Struct, frozen=True, kw_only=True):
@@ -55,11 +58,18 @@ class SqlPlan(Struct, frozen=True, kw_only=True):
     """Removes the results that one recomputation of this plan creates, and a later one replaces."""
 
 
-def plan_sql(declared: Manifest, server: Server, topics: Collection[str], findings: Findings) -> SqlPlan:
+def plan_sql(
+    declared: Manifest,
+    server: Server,
+    topics: Collection[str],
+    findings: Findings,
+    registry: LatestSchema | None = None,
+) -> SqlPlan:
     """Return the changes in their order. ``topics`` are those of the cluster."""
-    planner = _Planner(declared, server, topics, findings)
+    planner = _Planner(declared, server, topics, findings, registry)
     changes = planner.changes()
     findings.warnings += _warnings(declared, server)
+    findings.failures += _failures(declared, server)
     findings.warnings += _moved_topics(declared, server, planner.current)
     in_use = {topic for statement in planner.current.values() for topic in statement.topics}
     in_use |= {query.topic for query in server.replaced if ("relation", query.name) in planner.current}
@@ -67,45 +77,36 @@ def plan_sql(declared: Manifest, server: Server, topics: Collection[str], findin
         changes=changes,
         topics=in_use | planner.old_topics.difference(planner.interim_topics),
         results=planner.rehearsal.results(),
-        cleanup=[change for topic in reversed(planner.interim_topics) for change in _cleanup(topic)],
+        cleanup=[
+            change
+            for topic in reversed(planner.interim_topics)
+            for change in _cleanup(topic, planner.new_topics[topic])
+        ],
     )
-
-
-def exported_statements(server: Server, topics: Mapping[str, Topic], findings: Findings) -> tuple[Statement, ...]:
-    """Return statements that give the same streams and tables on an empty cluster that gets these topics."""
-    for name in server.unreadable:
-        findings.warnings.append(f"the statement of {name} cannot be read, and is left out")
-    exported = []
-    for statement in in_dependency_order(server.statements):
-        node = statement.node
-        if isinstance(node, nodes.CreateSource | nodes.CreateAs):
-            node = without_options(node, _contradicted_options(node, topics.get(str(statement.topic))))
-            if isinstance(node, nodes.CreateSource) and "ENVELOPE" in node.options:
-                node = replace(node, columns=statement.columns)  # An empty topic has no records to infer them from.
-            if any(option.endswith("_SCHEMA_ID") for option in node.options):
-                findings.warnings.append(f"{node.name} names a schema by its id, which differs in another registry")
-            if statement.topic != statement.stated_topic:
-                node = replace(node, options=node.options | {"KAFKA_TOPIC": statement.topic})
-            exported.append(statement if node == statement.node else statement.rewritten(node))
-        else:
-            exported.append(statement)
-    return tuple(statement for statement in exported if not is_builtin(statement))
 
 
 class _Planner:
     """``current`` has the statements that the server has after the changes so far."""
 
-    def __init__(self, declared: Manifest, server: Server, topics: Collection[str], findings: Findings) -> None:
+    def __init__(
+        self,
+        declared: Manifest,
+        server: Server,
+        topics: Collection[str],
+        findings: Findings,
+        registry: LatestSchema | None,
+    ) -> None:
         self._declared = declared
         self._server = server
         self._topics = topics
         self._findings = findings
-        self.rehearsal = Rehearsal(server, topics, declared.schemas)
+        self.rehearsal = Rehearsal(server, topics, declared, registry)
         self._has_source_connector = not all(map(is_sink, declared.connectors.values()))
         self.current = {statement.key: statement for statement in server.statements}
         self.old_topics: set[str] = set()
         self.interim_topics: list[str] = []
-        self._new_topics: set[str] = set()
+        self.new_topics: dict[str, tuple[str, ...]] = {}
+        """Those that recomputations create, with their subjects."""
 
     def changes(self) -> list[Change[SqlRequest]]:
         wanted = {statement.key for statement in self._declared.sql}
@@ -146,8 +147,10 @@ class _Planner:
         live = self.current.get(statement.key)
         if live is None or not is_same(statement, live) or self._new_columns(statement, live):
             return True
-        kept = {name: value for name, value in statement.properties.items() if name in STREAMS_PROPERTIES}
-        if live.query_id is None or own_properties(kept, self._server.defaults) == live.properties:
+        for name in statement.properties.keys() & live.properties.keys() & set(DEFAULT_FORMATS.values()):
+            if statement.properties[name].upper() != live.properties[name]:
+                return True
+        if live.query_id is None or self._query_settings(statement) == self._query_settings(live):
             return False
         if isinstance(statement.node, nodes.InsertSelect):
             self._findings.warnings.append(
@@ -155,6 +158,10 @@ class _Planner:
             )
             return False
         return True
+
+    def _query_settings(self, statement: Statement) -> dict[str, str]:
+        own = own_properties(statement.properties, self._server.defaults)
+        return {name: value for name, value in own.items() if name in STREAMS_PROPERTIES}
 
     def _new_columns(self, statement: Statement, live: Statement) -> list[str]:
         """Return the columns that the declared schema has gained since the server inferred those of a statement."""
@@ -180,8 +187,9 @@ class _Planner:
         )
 
     def _schema_columns(self, statement: Statement) -> list[str]:
+        """A schema that the file lacks is left out, or any producer could make the cluster differ from the file."""
         try:
-            return [column.name for column in self.rehearsal.columns_from_schemas(statement) or ()]
+            return [column.name for column in self.rehearsal.columns_from_schemas(statement, only_declared=True) or ()]
         except SqlError:
             return []
 
@@ -196,6 +204,15 @@ class _Planner:
         outcome = self.rehearsal.define(statement, exists=exists)
         if outcome.way == "unchecked" and live and live.query_id and names_other_topic(statement, live):
             outcome = Outcome(way="recompute", reason="its topic changes", old_topics=(str(live.topic),))
+        if (
+            live is not None
+            and live.topic in self.new_topics
+            and is_same(_without_topic(statement), _without_topic(live))
+        ):
+            self._findings.warnings.append(
+                f"{statement.kind} {node.name} is computed twice, only to move it to {statement.stated_topic}: with "
+                f"KAFKA_TOPIC={literal(live.topic)} it is computed once"
+            )
         keeps_topic = live is not None and outcome.way != "recompute"
         self.current[statement.key] = replace(statement, topic=live.topic if live and keeps_topic else None)
         self._move(outcome)
@@ -225,19 +242,19 @@ class _Planner:
     def _move(self, outcome: Outcome) -> None:
         """Note the topics of a recomputation, which moves the dependants too."""
         self.old_topics.update(outcome.old_topics)
-        self.interim_topics += [topic for topic in outcome.old_topics if topic in self._new_topics]
+        self.interim_topics += [topic for topic in outcome.old_topics if topic in self.new_topics]
         for name, topic in outcome.new_topics.items():
             if (moved := self.current.get(("relation", name))) is not None:
                 self.current[moved.key] = replace(moved, topic=topic)
             if topic not in self._declared.topics:
-                self._new_topics.add(topic)
+                self.new_topics[topic] = outcome.new_subjects[topic]
 
     def _check_topic(self, statement: Statement) -> bool:
         """Raise ``SqlError`` if the server would refuse the topic. Return True if a connector may be needed first."""
         node, name = statement.node, str(statement.stated_topic)
         if not isinstance(node, nodes.CreateSource | nodes.CreateAs):
             return False
-        if options := _contradicted_options(node, self._declared.topics.get(name)):
+        if options := contradicted_options(node, self._declared.topics.get(name)):
             raise SqlError(f"the file declares topic {name} in another way: omit {', '.join(options)}")
         if isinstance(node, nodes.CreateAs):
             return False
@@ -289,14 +306,21 @@ def _request(statement: Statement, outcome: Outcome, *, exists: bool) -> tuple[S
     return SqlRequest(text=text), ()
 
 
-def _cleanup(topic: str) -> Iterator[Change[None]]:
+def _without_topic(statement: Statement) -> Statement:
+    assert isinstance(statement.node, nodes.CreateSource | nodes.CreateAs)
+    return replace(statement, node=without_options(statement.node, ["KAFKA_TOPIC"]))
+
+
+def _cleanup(topic: str, subjects: Collection[str]) -> Iterator[Change[None]]:
     """RECOMPUTE takes one new statement, so a dependant that changes too is computed twice."""
     details = ("it has only the results between two recomputations of this plan",)
-    for phase, kind in ((Phase.OLD_QUERIES, "query of topic"), (Phase.OLD_TOPICS, "topic")):
-        yield Change(phase=phase, action="delete", kind=kind, name=topic, request=None, details=details)
+    leftovers = [(Phase.OLD_QUERIES, "query of topic", topic), (Phase.OLD_TOPICS, "topic", topic)]
+    leftovers += [(Phase.OLD_SCHEMAS, "subject", subject) for subject in subjects]
+    for phase, kind, name in leftovers:
+        yield Change(phase=phase, action="delete", kind=kind, name=name, request=None, details=details)
 
 
-def _contradicted_options(node: nodes.CreateSource | nodes.CreateAs, topic: Topic | None) -> list[str]:
+def contradicted_options(node: nodes.CreateSource | nodes.CreateAs, topic: Topic | None) -> list[str]:
     """Return the options for which a server refuses a statement whose topic exists already."""
     if topic is None:
         return []
@@ -314,10 +338,10 @@ def _contradicted_options(node: nodes.CreateSource | nodes.CreateAs, topic: Topi
 
 def _warnings(declared: Manifest, server: Server) -> Iterator[str]:
     """Yield what matches the file, but does not do what the file suggests."""
-    live = {statement.key: statement for statement in server.statements}
+    live = {statement.key for statement in server.statements}
     for statement in declared.sql:
         node, stated = statement.node, statement.stated_topic
-        uncompared = own_properties(statement.properties, server.defaults).keys() - STREAMS_PROPERTIES
+        uncompared = own_properties(statement.properties, server.defaults).keys() - _COMPARED
         for name in sorted(uncompared) if statement.key in live else ():
             yield f"the server does not show {name}, so a new value holds only for new and changed statements"
         if not isinstance(node, nodes.CreateAs):
@@ -325,17 +349,21 @@ def _warnings(declared: Manifest, server: Server) -> Iterator[str]:
         topic = declared.topics.get(str(stated))
         if node.kind == "TABLE" and topic is not None and "compact" not in topic.config.get("cleanup.policy", ""):
             yield f"topic {stated} holds the table {node.name}, but is not compacted: declare cleanup.policy=compact"
-        present = live.get(statement.key)
-        if present is None:
-            continue
-        if present.query_id is None and isinstance(present.node, nodes.CreateAs):
-            yield f"the query of {node.name} was terminated: to start it again, run RECOMPUTE {node.kind} {node.name}"
     for query in server.replaced:
         if any(statement.node.name == query.name for statement in declared.sql):
             yield f"{query.id} still writes the old results to {query.topic}: when nothing reads them, TERMINATE it"
-    for statement in declared.sql:
-        if statement.key in live and (query_id := live[statement.key].query_id) in server.failed:
-            yield f"the query of {statement.node.name} has failed: run EXPLAIN {query_id} to see why"
+
+
+def _failures(declared: Manifest, server: Server) -> Iterator[str]:
+    wanted = {statement.key for statement in declared.sql}
+    for live in server.statements:
+        node = live.node
+        if live.key not in wanted:
+            continue
+        if live.query_id in server.failed:
+            yield f"the query of {node.name} has failed: run EXPLAIN {live.query_id} to see why"
+        elif live.query_id is None and isinstance(node, nodes.CreateAs):
+            yield f"the query of {node.name} was terminated: to start it again, run RECOMPUTE {node.kind} {node.name}"
 
 
 def _moved_topics(declared: Manifest, server: Server, after: Mapping[tuple[str, str], Statement]) -> Iterator[str]:

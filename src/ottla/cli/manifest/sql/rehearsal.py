@@ -1,11 +1,11 @@
 """Tries statements on a copy of a server's catalog, with the server's own planner.
 
 A server can explain one statement, but not a series in which each needs the result of the one before. Only the server
-knows its users' functions and the schemas that are not declared, so a statement that depends on them is not checked.
+knows its users' functions and samples records, so a statement that depends on either is not checked.
 """
 
 import re
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
 from copy import copy
 from itertools import count
@@ -14,13 +14,13 @@ from typing import Final, Literal
 from msgspec import Struct
 from msgspec.structs import replace
 
-from ottla.cli.manifest.model import Subject
+from ottla.cli.manifest.model import Manifest, Subject
 from ottla.cli.manifest.sql.server import Server
 from ottla.cli.manifest.sql.statements import Statement, in_dependency_order
 from ottla.formats.framing import Part
-from ottla.formats.registry_client import RegisteredSchema
+from ottla.formats.registry_client import RegisteredSchema, topic_subject
 from ottla.sql.errors import SqlError
-from ottla.sql.formats.layout import uses_registry
+from ottla.sql.formats.layout import registered_layouts, uses_registry
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.compatibility import RECOMPUTE_INSTEAD, replacement_warnings
 from ottla.sql.metastore.inference import registered_part
@@ -37,6 +37,9 @@ _SCHEMA_TYPES: Final = {"AVRO": "AVRO", "JSON_SR": "JSON"}
 """By SQL's format. The columns of Protobuf may depend on which message the records have."""
 _UNKNOWN_FUNCTION: Final = re.compile(r"unknown function '([^']+)'")
 
+LatestSchema = Callable[[str], RegisteredSchema | None]
+"""Returns a registry's newest schema of a subject, if it has one."""
+
 
 class Outcome(Struct, frozen=True, kw_only=True):
     """How a statement can be carried out."""
@@ -48,6 +51,8 @@ class Outcome(Struct, frozen=True, kw_only=True):
     """Those that a recomputation leaves."""
     new_topics: Mapping[str, str] = {}
     """Those to which it moves, by the name of the stream or table."""
+    new_subjects: Mapping[str, tuple[str, ...]] = {}
+    """Those that its queries register, by topic."""
     warnings: tuple[str, ...] = ()
 
 
@@ -64,11 +69,16 @@ def recomputation_reason(message: str) -> str:
 class Rehearsal:
     """A method that raises ``SqlError`` has changed nothing."""
 
-    def __init__(self, server: Server, topics: Collection[str], subjects: Mapping[str, Subject]) -> None:
-        """``topics`` are those of the cluster, and ``subjects`` the declared ones."""
-        self._subjects = subjects
+    def __init__(
+        self, server: Server, topics: Collection[str], declared: Manifest, registry: LatestSchema | None = None
+    ) -> None:
+        """``topics`` are those of the cluster. The declared topics and subjects exist before a statement runs."""
+        self._subjects = declared.schemas
+        self._registry = registry
+        self._written = {each.stated_topic for each in declared.sql if isinstance(each.node, nodes.CreateAs)}
         self._server = server
-        self._topics = frozenset(topics)
+        self._topics = frozenset((*topics, *declared.topics))
+        self._empty_topics = self._topics.difference(topics)
         self._catalog = Catalog()
         self._catalog.types = {
             each.node.name: each.node.type for each in server.statements if isinstance(each.node, nodes.CreateType)
@@ -83,24 +93,27 @@ class Rehearsal:
         """Return the streams and tables that queries write, except those that are not checked."""
         return [each.relation for name, each in self._catalog.definitions.items() if self._catalog.written_by(name)]
 
+    def relation(self, name: str) -> Relation | None:
+        """Return a stream or table, unless it is not checked."""
+        definition = self._catalog.definitions.get(name)
+        return None if definition is None else definition.relation
+
     def has_unknown_columns(self, statement: Statement) -> bool:
-        """Return True if the server will infer columns from something other than a declared schema."""
+        """Return True if the server will infer columns from something other than a known schema."""
         return bool(self._inferred_formats(statement)) and self.columns_from_schemas(statement) is None
 
-    def columns_from_schemas(self, statement: Statement) -> tuple[Column, ...] | None:
-        """Return all columns of a statement that infers some, if declared schemas decide them."""
+    def columns_from_schemas(self, statement: Statement, *, only_declared: bool = False) -> tuple[Column, ...] | None:
+        """Return all columns of a statement that infers some, if known schemas decide them."""
         formats = self._inferred_formats(statement)
         if not formats:
             return None
         inferred: dict[Part, tuple[Column, ...]] = {"key": (), "value": ()}
         for part, serialization in formats.items():
-            versions = self._subjects.get(f"{statement.stated_topic}-{part}", Subject()).versions
-            is_by_subject = serialization.schema_id is None and serialization.envelope is None
-            if not (is_by_subject and versions) or versions[-1].references:
+            if serialization.schema_id is not None or serialization.envelope is not None:
                 return None
-            if versions[-1].type != _SCHEMA_TYPES.get(serialization.name):
+            schema = self._schema(str(statement.stated_topic), part, only_declared=only_declared)
+            if schema is None or schema.type != _SCHEMA_TYPES.get(serialization.name):
                 return None
-            schema = RegisteredSchema(0, versions[-1].type, versions[-1].text)
             columns = registered_part(serialization, part, schema).columns
             # As they would be read from a server, with which they are compared.
             inferred[part] = tuple(replace(each, type=parse_data_type(str(each.type))) for each in columns)
@@ -134,6 +147,15 @@ class Rehearsal:
         elif not isinstance(statement.node, nodes.CreateType):
             terminated = () if query is None else (query.id,)
             self._catalog.apply(Change(message="", dropped=statement.node.name, terminated=terminated))
+
+    def _schema(self, topic: str, part: Part, *, only_declared: bool) -> RegisteredSchema | None:
+        """Return the schema that will be the latest of a topic when a statement runs, if that is known."""
+        subject = topic_subject(topic, part)
+        if versions := self._subjects.get(subject, Subject()).versions:
+            return None if versions[-1].references else RegisteredSchema(0, versions[-1].type, versions[-1].text)
+        if only_declared or self._registry is None or topic in self._written:
+            return None
+        return self._registry(subject)
 
     def _inferred_formats(self, statement: Statement) -> dict[Part, Format]:
         """Return the formats of the parts whose columns are inferred."""
@@ -206,7 +228,9 @@ class Rehearsal:
         catalog = self._catalog
         recompute = nodes.Recompute(kind=node.kind, name=node.name, replacement=node)
         parsed = nodes.Parsed(recompute, statement.with_verb("RECOMPUTE"))
-        request = Request(parsed, self._properties(statement), existing_topics=self._topics)
+        # A server takes an existing topic only if it is empty, and the new statement names it.
+        empty = self._empty_topics.intersection(node.options.get(name) for name in ("KAFKA_TOPIC", "LATE_TOPIC"))
+        request = Request(parsed, self._properties(statement), existing_topics=self._topics, empty_topics=empty)
         change = resolve_recompute(request, catalog, next(self._numbers))
         assert change.recomputation is not None
         old_topics = tuple(catalog.find(name).topic for name in change.recomputation.names)
@@ -214,8 +238,17 @@ class Rehearsal:
         switch = switch_to(change.recomputation.id, catalog)
         assert switch is not None
         catalog.apply(switch)
-        new_topics = {name: catalog.find(name).topic for name in change.recomputation.names}
-        return Outcome(way="recompute", reason=reason, old_topics=old_topics, new_topics=new_topics)
+        results = [catalog.find(name) for name in change.recomputation.names]
+        return Outcome(
+            way="recompute",
+            reason=reason,
+            old_topics=old_topics,
+            new_topics={result.name: result.topic for result in results},
+            new_subjects={
+                result.topic: tuple(topic_subject(result.topic, layout.part) for layout in registered_layouts(result))
+                for result in results
+            },
+        )
 
     def _unchecked(self, statement: Statement) -> Outcome:
         """Forget what a statement defines, so that those which read it are not checked either."""

@@ -9,6 +9,7 @@ from msgspec.structs import replace
 from ottla.cli.manifest.sql.statements import Statement, quoted
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError
+from ottla.sql.metastore.with_clause import DEFAULT_FORMATS
 from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.parser.data_types import parse_data_type
 from ottla.sql.parser.statements import parse
@@ -57,12 +58,16 @@ def server_of(entities: Sequence[Entity]) -> Server:
         Statement(node=nodes.CreateType(name, data_type), text=f"CREATE TYPE {quoted(name)} AS {data_type};")
         for name, data_type in types.items()
     ]
+    key_formats = {relation["name"]: relation["keyFormat"] for relation in relations}
     unreadable = []
     for relation in relations:
         try:
-            statements += _statements_of(relation, queries, types, defaults)
+            definition, *inserts = _statements_of(relation, queries, types, defaults)
         except SqlError:
             unreadable.append(relation["name"])
+            continue
+        formats = _default_formats(definition, relation, key_formats)
+        statements += [replace(definition, properties={**definition.properties, **formats}), *inserts]
     return Server(
         statements=tuple(statements),
         unreadable=tuple(unreadable),
@@ -110,6 +115,21 @@ def _statements_of(
             definition = definition.rewritten(replace(node, columns=present))
     yield definition
     yield from inserts
+
+
+def _default_formats(statement: Statement, relation: Entity, key_formats: Mapping[str, str]) -> dict[str, str]:
+    """Return the default formats that a definition has used. A server shows only their result."""
+    node = statement.node
+    assert isinstance(node, nodes.CreateSource | nodes.CreateAs)
+    if "FORMAT" in node.options or "ENVELOPE" in node.options:
+        return {}
+    parts = [part for part in DEFAULT_FORMATS if f"{part.upper()}_FORMAT" not in node.options]
+    if isinstance(node, nodes.CreateAs):
+        # A query has the formats of its source, except for a key that the source lacks.
+        inherited = {key_formats.get(name) for name in statement.needs}
+        has_new_key = inherited == {"NONE"} and relation["keyFormat"] != "NONE"
+        parts = [part for part in parts if part == "key" and has_new_key]
+    return {DEFAULT_FORMATS[part]: relation[f"{part}Format"] for part in parts}
 
 
 def _is_replaced(query: Entity, queries: Sequence[Entity]) -> bool:
