@@ -85,6 +85,22 @@ def test_a_record_outlives_its_container_on_a_volume_at_apaches_path(
     assert second.shell("ottla query -o csv 'SELECT item FROM orders'").split() == ["item", "tea"]
 
 
+def test_three_brokers_keep_their_data_on_a_volume_at_apaches_path(
+    image: Image, volumes: Path, stack: ExitStack
+) -> None:
+    options = ("--brokers", "3", "--services", "none")
+    first = ImageContainer(image, stack, {OWN: volumes / "own", APACHE: volumes / "kafka"})
+    first.start(options=options)
+    first.shell("echo tea | ottla produce orders")
+    assert first.stop() == 0
+    assert sorted(path.name for path in (volumes / "kafka").iterdir()) == ["broker", "broker-2", "broker-3"]
+
+    second = ImageContainer(image, stack, {OWN: volumes / "next", APACHE: volumes / "kafka"})
+    second.start(options=options)
+    assert second.shell("ottla consume orders -n 1") == "tea"
+    assert "volume" not in first.log + second.log
+
+
 def test_a_volume_that_stays_unused_is_named_and_the_remedy_works(
     image: Image, volumes: Path, stack: ExitStack
 ) -> None:

@@ -2,7 +2,9 @@
 
 from __future__ import annotations
 
+import os
 import re
+import signal
 import ssl
 from collections.abc import Iterator
 from contextlib import ExitStack
@@ -12,7 +14,8 @@ import pytest
 
 from harness.compose import REPOSITORY, SERVICES, Compose, Container
 from harness.credentials import Authority, jaas, openssl
-from harness.processes import end
+from harness.kubernetes.pods import BACKLOG
+from harness.processes import descendants, end, is_running, wait_until
 from harness.started import ask
 from ottla.client import Plain
 from ottla.client.sync import Admin, Consumer, Producer
@@ -51,6 +54,48 @@ def test_the_image_is_healthy_while_its_broker_serves(stack: ExitStack, tmp_path
     refused = container.shell("kafka-topics.sh --delete --topic orders")
     assert refused.returncode == 2
     assert "does not support --delete" in refused.stderr
+
+
+@pytest.mark.soak
+def test_a_container_of_three_brokers_is_in_sync_only_if_each_has_caught_up(stack: ExitStack, tmp_path: Path) -> None:
+    container = Container(tmp_path)
+    container.start(stack, {}, "--host", "127.0.0.1", "--port", "0", "--services", "none", "--brokers", "3")
+    bootstrap = container.ready()
+
+    def ottla(*arguments: str) -> None:
+        done = container.run("ottla", *arguments, "-b", bootstrap)
+        assert done.returncode == 0, done.stderr
+
+    def probe() -> str:
+        return container.run("python", "-m", "ottla.cli.launch.container", "--in-sync").stderr
+
+    assert probe() == ""
+    ottla("topic", "create", "backlog", "-p", "1", "-c", "leader.replication.throttled.replicas=*")
+    for broker in "123":
+        ottla("config", "set", "broker", broker, "leader.replication.throttled.rate=1")
+    with Admin(bootstrap) as admin:
+        [backlog] = admin.list_topics()
+    follower = max({2, 3} - {backlog.partitions[0].leader})
+    [pid] = [
+        pid
+        for pid in descendants(container.process.pid)
+        if f"\0node.id={follower}\0" in Path(f"/proc/{pid}/cmdline").read_text()
+    ]
+    # The command starts the node again, but not while it is stopped itself.
+    container.process.send_signal(signal.SIGSTOP)
+    try:
+        os.kill(pid, signal.SIGTERM)
+        wait_until(lambda: not is_running(pid), seconds=60, what="the follower has ended")
+        with Producer(bootstrap) as producer:
+            producer.send_many("backlog", BACKLOG)
+    finally:
+        container.process.send_signal(signal.SIGCONT)
+
+    lagging = "replicas that are not in sync yet: 1, such as backlog-0\n"
+    wait_until(lambda: probe() == lagging, seconds=60, what="the probe names the replica", pause=0.3)
+    assert container.is_healthy()
+    ottla("topic", "alter", "backlog", "-d", "leader.replication.throttled.replicas")
+    wait_until(lambda: probe() == "", seconds=120, what="the probe passes", pause=0.3)
 
 
 @pytest.mark.parametrize(

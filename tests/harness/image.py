@@ -90,10 +90,11 @@ class ImageContainer:
         self._run = [*image.in_network, *image.buildah, "run", *mounts, name, "--"]
         self._process: subprocess.Popen[bytes]
 
-    def start(self, *variables: str) -> None:
+    def start(self, *variables: str, options: Sequence[str] = ()) -> None:
         """Run the image's entry point with its command, and wait until its health check passes."""
         config = self._image.config
-        self._process = spawn([*self._run, "env", *variables, *config["Entrypoint"], *config["Cmd"]], stderr=self._log)
+        command = ["env", *variables, *config["Entrypoint"], *config["Cmd"], *options]
+        self._process = spawn([*self._run, *command], stderr=self._log)
         self._stack.callback(self.stop)
 
         def has_started() -> bool:

@@ -54,6 +54,7 @@ class StartOptions(NamedTuple):
     manifest_topics: tuple[str, ...]
     use_environment: bool | None
     container: bool
+    container_member: bool
     ends_with_stdin: bool
     settings_from_stdin: bool
     cluster_size: int | None
@@ -131,6 +132,7 @@ class Start(NamedTuple):
     help="Use the defaults of the container image: all interfaces, its volumes, and --env.",
 )
 @click.option("--cluster-size", type=int, hidden=True, help="The number of brokers that start together.")
+@click.option("--container-member", is_flag=True, hidden=True, help="Report to the health check of the container.")
 @click.option("--manifest-topic", "manifest_topics", multiple=True, hidden=True, help="A topic of --apply, as JSON.")
 @click.option("--ends-with-stdin", is_flag=True, hidden=True, help="End when standard input is closed.")
 @click.option("--settings-from-stdin", is_flag=True, hidden=True, help="Read a JSON list of KEY=VALUE from stdin.")
@@ -209,6 +211,7 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
         secure=options.secure,
         environment=environment,
         container=options.container,
+        brokers=options.brokers,
     )
     if environment is not None:
         options = _with_environment(options, environment)
@@ -232,9 +235,10 @@ def _prepare(options: StartOptions, cleanup: ExitStack) -> Start:
         warn_of_registry_settings(config)
     check_stays_secured(config)
     if options.container and not options.ephemeral:
-        from ottla.cli.launch.container.volumes import warn_of_unused_volumes
+        from ottla.cli.launch.container.volumes import warn_of_brokers_off_volume, warn_of_unused_volumes
 
-        warn_of_unused_volumes((*config.log_dirs, config.metadata_log_dir))
+        warn_of_unused_volumes((*config.log_dirs, config.metadata_log_dir), options.brokers)
+        warn_of_brokers_off_volume(Path(config.log_dirs[0]), options.brokers)
     if options.brokers > 1:
         _check_local_cluster(config, secure=options.secure)
     elif not config.has_other_voters:
@@ -394,6 +398,8 @@ def _node_arguments(start: Start) -> tuple[str, ...]:
 
     options = start.options
     arguments = ["--log-level", options.log_level]
+    if options.container:
+        arguments.append("--container-member")
     if options.config_file is not None:
         arguments += ["--config", str(options.config_file)]
     if start.topics is not None:
@@ -557,14 +563,15 @@ def _own_address(node: "Node") -> str:
 
 
 def _record_ready(start: Start, listener: "Listener", advertised: str, node: "Node | None" = None) -> None:
-    if not start.options.container:
+    if not start.options.container and not start.options.container_member:
         return
     from ottla.cli.launch.container.health import lagging_replicas, record_ready
 
     def find_lagging() -> list[str]:
         return [] if node is None else lagging_replicas(node.partitions.image, node.config.node_id)
 
-    record_ready(listener, listener.port or int(advertised.rpartition(":")[2]), find_lagging)
+    member = start.config.node_id if start.options.container_member else None
+    record_ready(listener, listener.port or int(advertised.rpartition(":")[2]), find_lagging, member)
 
 
 def _holds_records(node: "Node", topic: str) -> bool:

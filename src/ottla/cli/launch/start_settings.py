@@ -44,6 +44,7 @@ def read_settings(
     secure: bool = False,
     environment: "StartEnvironment | None" = None,
     container: bool = False,
+    brokers: int = 1,
 ) -> "Settings":
     """Combine the file, the environment, ``-c`` and the other options; later ones override earlier ones.
 
@@ -61,7 +62,7 @@ def read_settings(
 
         own_host = ALL_INTERFACES
         if not settings.values.keys() & {"log.dirs", "log.dir"}:
-            settings.add({"log.dirs": str(data_directory())}, CONTAINER)
+            settings.add({"log.dirs": str(data_directory(brokers))}, CONTAINER)
     if environment is not None:
         environment.derive_listeners(settings, own_host)
     if container and "listeners" not in settings.values and settings.values.get("process.roles") != "controller":

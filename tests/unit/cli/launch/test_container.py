@@ -69,6 +69,8 @@ class _FileSystem:
         ([APACHE], (f"{OWN}/.ottla/meta.properties",), ".ottla"),
         ([APACHE, CONFLUENT], (f"{CONFLUENT}/meta.properties", f"{APACHE}/meta.properties"), CONFLUENT),
         ([APACHE, CONFLUENT], (f"{APACHE}/meta.properties",), APACHE),
+        # That of `--brokers`, which then refuses to start alone.
+        ([APACHE], (f"{APACHE}/broker/meta.properties",), f"{APACHE}/broker"),
         # Directories without a node's data, such as those of a start that has failed.
         ([CONFLUENT], (f"{OWN}/data/notes.txt", f"{CONFLUENT}/meta.properties"), CONFLUENT),
         ([], (f"{OWN}/data/notes.txt", f"{OWN}/.ottla/meta.properties"), ".ottla"),
@@ -119,6 +121,38 @@ def test_a_volume_for_data_that_stays_unused_is_named(
         assert f"fix: set KAFKA_LOG_DIRS={advised}," in said
         # A copy would overwrite the data that the volume has.
         assert ("copy the content" in said) == (f"{advised}/meta.properties" not in files)
+
+
+@pytest.mark.parametrize(
+    ("points", "files", "directory", "lost"),
+    [
+        ([], (), "data", None),
+        ([OWN], (), "data", None),
+        (["/var/lib/kafka"], (), CONFLUENT, None),
+        ([CONFLUENT], (), f"{CONFLUENT}/broker", None),
+        ([f"{OWN}/data"], (f"{OWN}/data/lost+found",), "data/broker", None),
+        ([APACHE, f"{APACHE}-2", f"{APACHE}-3"], (f"{APACHE}-2/meta.properties",), APACHE, None),
+        ([APACHE], (f"{APACHE}/meta.properties",), APACHE, f"{APACHE}-2, {APACHE}-3"),
+    ],
+)
+def test_all_brokers_of_a_container_are_on_its_volume_or_named(
+    container: Prepare,
+    capsys: pytest.CaptureFixture[str],
+    *,
+    points: list[str],
+    files: tuple[str, ...],
+    directory: str,
+    lost: str | None,
+) -> None:
+    container(*([] if OWN in points else [ANONYMOUS]), *map(volume, points), files=files)
+    assert volumes.data_directory(3) == Path(directory)
+    volumes.warn_of_unused_volumes([directory], 3)
+    volumes.warn_of_brokers_off_volume(Path(directory), 3)
+    said = capsys.readouterr().err
+    if lost is None:
+        assert said == ""
+    else:
+        assert f"the data in {lost} is lost with this container\nfix: make {directory}/broker the data" in said
 
 
 def test_only_a_replica_that_can_rejoin_the_isr_is_lagging() -> None:

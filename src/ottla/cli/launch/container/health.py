@@ -2,7 +2,8 @@
 
 They need neither an address nor credentials: a node that is ready leaves the address of its first listener in a file,
 and every listener answers ApiVersions or a ClientHello before a login. The file also lists the replicas that the node
-has yet to catch up on since its start. See docs/design/architecture.md#probes.
+has yet to catch up on since its start. With `--brokers`, each node has a further file for those. See
+docs/design/architecture.md#probes.
 """
 
 import json
@@ -25,14 +26,18 @@ _CORRELATION_ID: Final = 1
 
 
 def forget_ready() -> None:
-    """Remove the file of an earlier run: a restarted container keeps its temporary files."""
-    _ready_file().unlink(missing_ok=True)
+    """Remove the files of an earlier run: a restarted container keeps its temporary files."""
+    for file in _ready_files():
+        file.unlink(missing_ok=True)
 
 
-def record_ready(listener: "Listener", port: int, find_lagging: Callable[[], Sequence[str]]) -> None:
+def record_ready(
+    listener: "Listener", port: int, find_lagging: Callable[[], Sequence[str]], member: int | None = None
+) -> None:
     """Tell the health check that the node serves ``listener``, which is bound to ``port``.
 
     The running loop repeats this until ``find_lagging`` returns no replica. From then on the node counts as in sync.
+    ``member`` is the number of a node of ``--brokers``, which alone does not make the container ready.
     """
     import asyncio
 
@@ -42,10 +47,11 @@ def record_ready(listener: "Listener", port: int, find_lagging: Callable[[], Seq
     host = LOCAL_ADDRESSES.get(listener.host, listener.host)
     ready = {"host": host, "port": port, "tls": listener.protocol.endswith("SSL"), "lagging": lagging}
     if lagging:
-        asyncio.get_running_loop().call_later(CATCH_UP_POLL_SECONDS, record_ready, listener, port, find_lagging)
-    temporary = _ready_file().with_suffix(".tmp")
+        asyncio.get_running_loop().call_later(CATCH_UP_POLL_SECONDS, record_ready, listener, port, find_lagging, member)
+    file = _ready_file(member)
+    temporary = file.with_suffix(".tmp")
     temporary.write_text(json.dumps(ready))
-    temporary.replace(_ready_file())
+    temporary.replace(file)
 
 
 def lagging_replicas(image: "ClusterImage", node_id: int) -> list[str]:
@@ -68,10 +74,11 @@ def check_health(*, in_sync: bool = False) -> str | None:
     """Return why the node of this container is not healthy, or None. With ``in_sync`` it must also have caught up."""
     try:
         ready = json.loads(_ready_file().read_text())
+        lagging = [replica for file in _ready_files() for replica in json.loads(file.read_text())["lagging"]]
     except (OSError, ValueError):
         return "the node is not ready; this check needs `ottla start --container`"
-    if in_sync and ready["lagging"]:
-        return f"replicas that are not in sync yet: {len(ready['lagging'])}, such as {ready['lagging'][0]}"
+    if in_sync and lagging:
+        return f"replicas that are not in sync yet: {len(lagging)}, such as {lagging[0]}"
     try:
         with socket.create_connection((ready["host"], ready["port"]), timeout=CHECK_SECONDS) as connection:
             if _answers_with_tls(connection) if ready["tls"] else _answers(connection):
@@ -105,5 +112,9 @@ def _answers(connection: socket.socket) -> bool:
         return response.read(min(size, 65536)).startswith(struct.pack(">i", _CORRELATION_ID))
 
 
-def _ready_file() -> Path:
-    return Path(tempfile.gettempdir(), "ottla-ready.json")
+def _ready_file(member: int | None = None) -> Path:
+    return Path(tempfile.gettempdir(), "ottla-ready.json" if member is None else f"ottla-ready-{member}.json")
+
+
+def _ready_files() -> list[Path]:
+    return sorted(Path(tempfile.gettempdir()).glob("ottla-ready*.json"))
