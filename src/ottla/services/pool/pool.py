@@ -17,6 +17,7 @@ class WorkerPool:
     def __init__(self, settings: PoolSettings | None = None) -> None:
         self._settings = settings or PoolSettings()
         self._processes: dict[WorkerProcess, asyncio.Task[None]] = {}
+        self._processes_max = 0
 
     def choose(self, *, quarantine: bool, light: bool = False) -> WorkerProcess:
         """Return the worker with the fewest jobs, or a new one if all have jobs and the limit allows it.
@@ -24,8 +25,11 @@ class WorkerPool:
         Jobs in quarantine share one additional worker, so that a job that hangs repeatedly does not starve the others.
         ``light`` jobs share workers before all cores have one, because each process costs memory.
         """
+        if not self._processes:
+            # The default is read from the cgroups' files, so a changed limit applies once the pool has been idle.
+            self._processes_max = self._settings.processes_max
         usable = [process for process in self._processes if process.accepts_jobs and process.quarantine == quarantine]
-        limit = 1 if quarantine else self._settings.processes_max
+        limit = 1 if quarantine else self._processes_max
         if light:
             jobs = sum(len(process.runs) for process in usable)
             limit = min(limit, max(LIGHT_PROCESSES_MIN, jobs // LIGHT_JOBS_PER_PROCESS + 1))

@@ -17,6 +17,7 @@ import pytest
 
 from harness import pool_jobs
 from harness.processes import is_running, wait_until
+from ottla.model.resources import Resources
 from ottla.services.pool.errors import JobHungError, JobUnavailableError, RemoteError, WorkerLostError
 from ottla.services.pool.job import Job
 from ottla.services.pool.pool import WorkerPool
@@ -78,6 +79,15 @@ async def test_jobs_share_a_limited_number_of_workers_which_end_when_idle(tmp_pa
         await until(lambda: not is_running(pids[0]))
         assert await started[1].ask("pid") == pids[1]
     assert not is_running(pids[1])
+
+
+async def test_the_limits_are_read_once_while_the_pool_has_workers(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    limits = [Resources(cores=1, memory_bytes=None), Resources(cores=2, memory_bytes=None)]
+    monkeypatch.setattr("ottla.runtime.host.cgroups.available_resources", lambda: limits.pop(0))
+    async with counters(tmp_path, 2) as started:
+        assert len({await counter.ask("pid") for counter in started}) == 1
 
 
 async def test_errors_logs_and_deadlines_of_calls(tmp_path: Path, capfd: pytest.CaptureFixture[str]) -> None:
