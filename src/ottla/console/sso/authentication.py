@@ -2,6 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection
+from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from typing import Final
 
@@ -9,7 +10,7 @@ from starlette.requests import HTTPConnection
 
 from ottla.client import AuthenticationError
 from ottla.console.sso.browser import KEY_HEADER, SessionCookie, session_key, take_browser_key
-from ottla.console.sso.sessions import Session, Sessions
+from ottla.console.sso.sessions import SESSIONS_MAX, Session, Sessions
 from ottla.security.acls.model import Operation, Resource
 from ottla.services.http_errors import HttpError
 from ottla.services.security.authenticator import Authenticator
@@ -29,6 +30,7 @@ class SessionAuthentication:
         self._sessions = sessions
         self._cookie = cookie
         self._challenge = f"{SCHEME} passwords={str(has_passwords).lower()}"
+        self._refreshes = _Refreshes()
 
     async def authenticate(self, request: HTTPConnection) -> Caller:
         browser_key = take_browser_key(request)
@@ -65,7 +67,7 @@ class SessionAuthentication:
     async def _verify(self, request: HTTPConnection, session: Session) -> Caller:
         """Return the user of the session's current token. Raises ``HttpError`` 401 and 503."""
         try:
-            token = session.cached() or await asyncio.to_thread(session.token)
+            token = session.cached() or await self._refreshes.token(session)
             caller = await self._authenticator.by_header(request, f"Bearer {token}")
         except ConnectionError as error:
             raise HttpError(503, str(error)) from None
@@ -84,6 +86,22 @@ class SessionAuthentication:
     def _login_required(self) -> HttpError:
         reason = "authentication required: there is no session, or it has ended"
         return HttpError(401, reason, headers={"WWW-Authenticate": self._challenge})
+
+
+class _Refreshes:
+    """The refreshes that requests wait for. A slow provider holds one thread for each session, and no shared one."""
+
+    def __init__(self) -> None:
+        self._threads = ThreadPoolExecutor(SESSIONS_MAX, "refresh")
+        self._running: dict[Session, asyncio.Future[str]] = {}
+
+    async def token(self, session: Session) -> str:
+        """Return the result of ``Session.token``, which concurrent requests share."""
+        refresh = self._running.get(session)
+        if refresh is None:
+            refresh = self._running[session] = asyncio.get_running_loop().run_in_executor(self._threads, session.token)
+            refresh.add_done_callback(lambda _: self._running.pop(session))
+        return await asyncio.shield(refresh)
 
 
 class _SessionPermissions:

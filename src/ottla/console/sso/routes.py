@@ -14,6 +14,7 @@ import asyncio
 import secrets
 import time
 from collections.abc import Callable
+from concurrent.futures import ThreadPoolExecutor
 from typing import Final, TypeVar
 
 from starlette.requests import Request
@@ -40,7 +41,7 @@ from ottla.services.security.routes import HttpRoute, authenticated, public
 T = TypeVar("T")
 
 PROVIDER_CALLS_MAX: Final = 3
-"""Concurrent ones for logins and logouts. They need no credentials, and must leave threads for the other services."""
+"""Concurrent ones for logins and logouts. They need no credentials, so they share no threads with other work."""
 SETTINGS_SECONDS: Final = 10.0
 
 
@@ -68,7 +69,7 @@ class SingleSignOn:
         self._authenticator = authenticator
         self._admin = admin
         self._provider = Provider(settings)
-        self._provider_calls = asyncio.Semaphore(PROVIDER_CALLS_MAX)
+        self._provider_threads = ThreadPoolExecutor(PROVIDER_CALLS_MAX, "login")
         self._logins = PendingLogins(secrets.token_bytes(32))
         self._sessions = Sessions()
         self._cookie = SessionCookie(settings.redirect_uri)
@@ -153,8 +154,7 @@ class SingleSignOn:
 
     async def _ask_provider(self, call: Callable[[], T]) -> T:
         try:
-            async with self._provider_calls:
-                return await asyncio.to_thread(call)
+            return await asyncio.get_running_loop().run_in_executor(self._provider_threads, call)
         except ProviderError as error:
             raise HttpError(502, str(error)) from None
 

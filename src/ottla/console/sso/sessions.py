@@ -73,7 +73,9 @@ class Session:
     def cached(self) -> str | None:
         """Return the access token unless ``token`` has to be called. This never blocks."""
         tokens = self._tokens
-        is_due = tokens.refresh is not None and monotonic() >= min(self._refresh_at, tokens.expires_at)
+        # While another thread refreshes the token, it is used until it expires.
+        due_at = tokens.expires_at if self._lock.locked() else min(self._refresh_at, tokens.expires_at)
+        is_due = tokens.refresh is not None and monotonic() >= due_at
         return None if is_due or self.has_ended else tokens.access
 
     def token(self) -> str:

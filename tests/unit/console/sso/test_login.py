@@ -3,10 +3,12 @@
 import asyncio
 import json
 import logging
+import threading
 import time
 from collections.abc import AsyncIterator, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import asynccontextmanager
-from functools import cache
+from functools import cache, partial
 from pathlib import Path
 from typing import Any
 from urllib.parse import parse_qsl, urlsplit
@@ -52,6 +54,8 @@ class FakeProvider:
         self.response: dict[str, Any] = {}
         self.failure: Reply | None = None
         self.id_key = "published"
+        self.asked, self.answers = threading.Event(), threading.Event()
+        self.answers.set()
 
     def respond(self, request: Request) -> Reply:
         url = self.stub.url
@@ -61,6 +65,8 @@ class FakeProvider:
         if request.method == "GET":
             endpoints = {f"{name}_endpoint": f"{url}/{name}" for name in ("authorization", "token", "revocation")}
             return Reply(200, {"issuer": url, "jwks_uri": f"{url}/keys", **endpoints, **self.metadata})
+        self.asked.set()
+        self.answers.wait()
         if self.failure is not None or request.target == "/revocation":
             return self.failure or Reply(200)
         now, form = int(time.time()), dict(parse_qsl(request.body.decode()))
@@ -242,6 +248,30 @@ async def test_the_same_clients_use_each_refreshed_token(
             await page.ask("DELETE", "session")
             with pytest.raises(AuthenticationError, match="the session has ended"):
                 await started.clients.connect.request("GET", "/connectors")
+
+
+async def test_a_slow_refresh_holds_no_thread_of_other_work(
+    tmp_path: Path, provider: FakeProvider, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    loop = asyncio.get_running_loop()
+    async with serving(tmp_path, provider) as (page, _):
+        await page.log_in()
+        provider.response = {"expires_in": 100_000}
+        provider.asked.clear()
+        provider.answers.clear()
+        monkeypatch.setattr(sessions, "monotonic", lambda: time.monotonic() + 4000)
+        loop.set_default_executor(ThreadPoolExecutor(1))
+        headers = {"Ottla-Browser-Key": KEY, "Cookie": page.cookie}
+        ask = partial(page.http.request, "GET", "/api/v1/console", None, headers)
+        with ThreadPoolExecutor(4) as browser:
+            waiting = [loop.run_in_executor(browser, ask) for _ in range(3)]
+            try:
+                await loop.run_in_executor(browser, provider.asked.wait)
+                await asyncio.to_thread(int)
+            finally:
+                provider.answers.set()
+                responses = await asyncio.gather(*waiting)
+        assert ([response.status for response in responses], len(provider.issued)) == ([200] * 3, 6)
 
 
 async def test_a_session_ends_if_a_refreshed_token_is_of_another_user(

@@ -84,11 +84,13 @@ def test_a_refresh_token_is_used_once_and_a_slow_refresh_delays_no_valid_token(w
     with ThreadPoolExecutor(5) as threads:
         first = threads.submit(session.token)
         world.asked.wait()
-        meanwhile = session.token()
+        meanwhile = [session.token(), session.cached()]
         world.now = 100
+        meanwhile.append(session.cached())
         others = [threads.submit(session.token) for _ in range(4)]
         world.answers.set()
-    assert (meanwhile, {future.result() for future in (first, *others)}, world.refreshed) == ("a0", {"a1"}, ["r0"])
+    assert meanwhile == ["a0", "a0", None]
+    assert ({future.result() for future in (first, *others)}, world.refreshed) == ({"a1"}, ["r0"])
 
 
 def test_a_user_with_many_sessions_loses_only_its_own(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
