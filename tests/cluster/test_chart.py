@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import json
 import signal
 from collections.abc import Iterator
@@ -14,7 +13,7 @@ import pytest
 
 from harness.compose import instruction
 from harness.credentials import Authority
-from harness.kubernetes.chart import CHART, IMAGE, RELEASE, helm, pod_of, render, template
+from harness.kubernetes.chart import CHART, IMAGE, RELEASE, helm, pod_of, render, secret, template
 from harness.kubernetes.pods import ADMIN, BACKLOG, Host, Pod, lift_throttle, throttle_backlog
 from harness.processes import wait_until
 from ottla.cli.launch.services_process import SERVICES
@@ -34,10 +33,6 @@ def host(tmp_path: Path) -> Iterator[Host]:
 def wait_for(probe: str, *pods: Pod) -> None:
     for pod in pods:
         wait_until(lambda pod=pod: pod.passes(probe), seconds=120, what=f"the {probe} probe passes", pause=0.3)
-
-
-def secret(files: dict[str, str]) -> dict[str, Any]:
-    return {"data": {name: base64.b64encode(text.encode()).decode() for name, text in files.items()}}
 
 
 def test_the_chart_passes_helms_linter() -> None:

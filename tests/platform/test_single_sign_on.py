@@ -7,7 +7,7 @@ import shlex
 import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
@@ -16,9 +16,12 @@ import pytest
 from docs.test_pages import DOCS, blocks, environment, run_shell
 from harness.browser import WAIT_MS, ConsolePage, chromium, expect
 from harness.clusters import ottla_command
+from harness.credentials import Authority
 from harness.http_stub import Reply, Request, Stub, http_stub
+from harness.kubernetes.chart import pod_of, render, secret
+from harness.kubernetes.pods import ADDRESSES, ADMIN, Host
 from harness.oidc import DEFAULTS, OidcProvider, oidc_provider
-from harness.processes import end, first_line, free_port, spawn
+from harness.processes import end, first_line, free_port, spawn, wait_until
 from harness.secured_services import SCHEMA, User
 from harness.services import serving
 from ottla.runtime.http_client import Endpoint, HttpClient
@@ -293,3 +296,38 @@ def test_a_statement_of_standard_sql_outlives_its_token(site: Site) -> None:
         account(tab).wait_for()
         run_sql(tab, "SELECT _value FROM public.orders WHERE (SELECT sleep_ms(40000)) IS NULL")
         expect(tab.page.locator(".workbench td:has(.cell)")).to_have_text(["tea"], timeout=2 * WAIT_MS)
+
+
+@pytest.mark.soak
+def test_the_charts_values_for_single_sign_on_work_on_three_pods(site: Site, tmp_path: Path) -> None:
+    yaml = pytest.importorskip("yaml")
+    with ExitStack() as stack:
+        host = Host(tmp_path, stack)
+        url = f"https://127.0.0.1:{host.ports[8080]}"
+        provider = stack.enter_context(oidc_provider(tmp_path, f"{url}/"))
+        port = int(provider.issuer.rpartition(":")[2])
+        host.ports[port] = port
+        page = (DOCS / "operate/kubernetes.md").read_text(encoding="utf-8")
+        page = page.replace("https://login.example.org", provider.issuer)
+        page = page.replace("https://kafka.example.org", "https://127.0.0.1:8080")
+        files = {block.title: block.content for block in blocks(page)}
+        objects = render(yaml.safe_load(files["values.yaml"]) | yaml.safe_load(files["sso-values.yaml"]))
+        authority = Authority(tmp_path / "authority")
+        store = Path(authority.issue("node", names=",".join(f"IP:{address}" for address in ADDRESSES))).read_text()
+        certificate = Path(authority.file("ca.pem")).read_text()
+        objects["Secret", "ottla-tls"] = secret({"tls-combined.pem": store, "ca.crt": certificate})
+        objects["Secret", "ottla-passwords"] = secret({"admin-password": "tea-leaf", "node-password": "coffee-bean"})
+        objects["Secret", "ottla-oidc"] = secret({"client-secret": "console-secret"})
+        pods = [host.start(pod_of(objects, index), objects) for index in range(3)]
+        wait_until(lambda: all(pod.passes("readiness") for pod in pods), seconds=120, what="pods are ready", pause=0.5)
+        for topic in ("orders", "salaries"):
+            pods[0].run("ottla", "topic", "create", topic, *ADMIN)
+        pods[0].run("ottla", "acl", "allow", "alice", "read", "topic:orders", *ADMIN)
+
+        with opened(replace(site, provider=provider), url) as tab:
+            sign_in(tab, "alice", "topics")
+            expect(account(tab)).to_contain_text("User:alice")
+            tab.shows("orders")
+            expect(tab.page.locator("main")).not_to_contain_text("salaries")
+        for pod in pods:
+            pod.process.terminate()

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import base64
 import json
 import os
 import shutil
@@ -56,3 +57,7 @@ def pod_of(objects: Objects, index: int) -> Manifest:
     labels = workload["template"]["metadata"]["labels"] | {"apps.kubernetes.io/pod-index": str(index)}
     specification = workload["template"]["spec"] | {"subdomain": workload["serviceName"]}
     return {"metadata": workload["template"]["metadata"] | {"name": name, "labels": labels}, "spec": specification}
+
+
+def secret(files: dict[str, str]) -> Manifest:
+    return {"data": {name: base64.b64encode(text.encode()).decode() for name, text in files.items()}}
