@@ -121,8 +121,8 @@ def test_a_large_topic_is_searched_for_a_field_that_resembles_a_column(db, late,
     monkeypatch.setattr("ottla.analytics.catalog.LOOK_AHEAD_RECORDS", 0)
     with monkeypatch.context() as patched:
         patched.setattr(table.Table, "look_at_all", lambda *_: pytest.fail("the topic was read"))
-        with pytest.raises(duckdb.BinderException, match="No function matches"):
-            db.sql(f"SELECT lower(n) FROM {late}")
+        with pytest.raises(duckdb.BinderException, match="GROUP BY"):
+            db.sql(f"SELECT n, count(*) FROM {late}")
     with pytest.raises(duckdb.BinderException, match="mas") as raised:
         db.sql(f"SELECT mas FROM {late}")
     assert "infer=" not in str(raised.value)

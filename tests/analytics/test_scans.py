@@ -194,8 +194,10 @@ def test_fields_outside_the_sample_widen_the_columns(ottla_bootstrap, make_ottla
             assert "d" in [column.name for column in connection.columns(topic)]
     with connect(ottla_bootstrap) as connection:
         connection.sql("SET streaming_buffer_size = '1KB'")
-        with pytest.raises(BadRecordError, match='infer="all"'):
-            connection.sql(f"FROM {topic}").batches(complete=False).read_all()
+        result = connection.sql(f"FROM {topic}")
+        with pytest.raises(BadRecordError, match="already returned"):
+            result.batches(complete=False).read_all()
+        assert result.batches(complete=False).read_all().column_names[1:6] == list("nabcd")
     small_buffer = "SET streaming_buffer_size = '1KB'"
     with connect(ottla_bootstrap) as connection:
         assert "d" in connection.sql(f"{small_buffer}; FROM {topic}").batches().read_all().column_names

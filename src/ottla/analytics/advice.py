@@ -6,7 +6,9 @@ from typing import Final
 
 SKIPPING: Final = 'bad_records="skip" skips and counts such records, and types= can declare a type that reads them'
 MORE_MEMORY: Final = "raise the argument memory_limit= of connect()"
-"""These two are added to exceptions, for tracebacks. The command has advice of its own for both."""
+RUN_AGAIN: Final = "read the result again, or use batches(complete=True), which finds all columns first"
+FOR_TRACEBACKS: Final = (SKIPPING, MORE_MEMORY, RUN_AGAIN)
+"""These are added to exceptions. The command has advice of its own for each."""
 
 OPTIONS: Final[Mapping[str, str]] = {
     'bad_records="skip"': "--skip-bad-records",

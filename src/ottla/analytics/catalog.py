@@ -37,7 +37,8 @@ _MISSING_COLUMN: Final = re.compile(
     "|Column .* (not found|does not exist)|because it is not a struct"
 )
 _WRONG_TYPE: Final = re.compile("No function matches|Cannot (compare|extract|mix)")
-_NOT_TEXT: Final = re.compile("(?s)(No function matches|Cannot (compare|mix)).*VARCHAR|(date|timestamp) field")
+_NOT_A_TIME: Final = re.compile("(date|timestamp) field")
+_NOT_TEXT: Final = re.compile(f"(?s)(No function matches|Cannot (compare|mix)).*VARCHAR|{_NOT_A_TIME.pattern}")
 _UNQUOTED_TABLE: Final = re.compile(r"(?i)\b(?:from|join|describe|summarize)\s+(?:latest\.)?([\w.-]+)")
 
 
@@ -115,11 +116,12 @@ class Catalog:
         is_missing = _MISSING_COLUMN.search(summary) is not None
         if is_missing and statement.respell(summary):
             return True
+        is_of_type = _WRONG_TYPE.search(summary) is not None and not statement.is_trial
 
         def may_help(table: Table) -> bool:
             # Any other error may be due to a type, but is more likely a mistake. So is a name that schemas lack.
             is_untyped = not self.words().isdisjoint(map(str.lower, table.decoder.untyped_fields()))
-            may_be_rare = table.decoder.is_schemaless and (is_missing or is_untyped)
+            may_be_rare = table.decoder.is_schemaless and (is_missing or is_of_type or is_untyped)
             return may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS
 
         is_widened = self._look_at_all(filter(may_help, statement.tables.values())) or self._read_as_maps()
@@ -127,8 +129,8 @@ class Catalog:
             statement.adapt_spelling(again=True)
         return is_widened
 
-    def avoid_overflow(self, error: duckdb.Error) -> bool:
-        """Return True if inferred types may have caused an overflow, and the statement has wider ones from now on."""
+    def widen_types(self, error: duckdb.Error) -> bool:
+        """Return True if inferred types may have caused an overflow or a failed cast, and are wider from now on."""
         statement = self.statement
         inferred = [table for table in statement.tables.values() if table.decoder.is_schemaless]
         is_of_integers = _INTEGER_OVERFLOW.search(str(error)) is not None and statement.may_read_hugeints
@@ -138,9 +140,9 @@ class Catalog:
             return True
         if statement.fall_back_to_doubles(error):
             return True
-        # The scan may have ended before a field's first fraction.
-        small = [table for table in inferred if table.unseen_records() <= LOOK_AHEAD_RECORDS]
-        return is_of_integers and self._look_at_all(small)
+        # The run may have ended before the first fraction among integers, or the first other text among dates.
+        may_be_late = _INTEGER_OVERFLOW.search(str(error)) or _NOT_A_TIME.search(str(error))
+        return may_be_late is not None and self._look_at_all(inferred)
 
     def explain(self, error: duckdb.Error) -> duckdb.Error:
         """Return a more helpful error for a table or column that does not fit, and other errors as they are."""

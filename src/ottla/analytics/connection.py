@@ -3,7 +3,8 @@
 import logging
 import threading
 import weakref
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from datetime import UTC, datetime, timedelta
 from functools import partial
 from typing import Any, Final, Literal, Self, Unpack
@@ -33,6 +34,7 @@ from ottla.analytics.result import Result
 from ottla.analytics.rewriting.fractions import defines_in
 from ottla.analytics.rewriting.text_order import order_warnings
 from ottla.analytics.scans.execution import Execution, Progress
+from ottla.analytics.scans.late_topics import LateTopics
 from ottla.analytics.session import Session
 from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
@@ -135,6 +137,7 @@ class Connection:
         """Whether the tables of later statements have doubles for the fractions without a schema."""
         self.may_read_hugeints = True
         """Whether a statement runs again with HUGEINT if the integers of JSON fields overflow."""
+        self._is_trying = False
         self._writing = Execution(session.cluster)
         """The execution of the current or last write, which can outlast the statement that it reads."""
         self._files = CsvViews(session.catalog, csv, session.thread.outside_limit)
@@ -224,7 +227,21 @@ class Connection:
         statement = Statement(self._session.cluster, with_lookups(text), _copied(parameters))
         statement.reads_doubles |= self.reads_doubles
         statement.may_read_hugeints = self.may_read_hugeints
+        statement.is_trial = self._is_trying
         return statement
+
+    @contextmanager
+    def _trials(self) -> Iterator[None]:
+        """The statements of the block try out types, so many of them do not bind."""
+        self._is_trying = True
+        try:
+            yield
+        finally:
+            self._is_trying = False
+
+    def _share(self, late_topics: LateTopics) -> None:
+        """Let a statement that a late record has ended succeed on other connections too."""
+        self._session.late_topics = late_topics
 
     def _parse(self, text: str) -> list[Parsed]:
         script = self._statement(text)

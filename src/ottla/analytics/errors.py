@@ -19,6 +19,10 @@ class BadRecordError(AnalyticsError):
         return f"topic {self.topic}, partition {self.partition}, offset {self.offset}: {self.reason}"
 
 
+class LateColumnsError(BadRecordError):
+    """A valid record needs other columns than those of the rows that were returned. The next run has them all."""
+
+
 class TopicChangedError(AnalyticsError):
     """Records were removed while a statement needed them. A new statement can succeed."""
 

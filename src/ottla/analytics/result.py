@@ -101,7 +101,8 @@ class Result:
 
         With ``complete``, the columns are checked with all records before the first batch, however many they are.
         That is the default for JSON without a schema. With ``False``, the first rows of a large topic come at once, and
-        a later record that needs other columns raises ``BadRecordError``.
+        a later record that needs other columns raises ``BadRecordError``. The connection's later streams of that
+        topic are ``complete``, so reading the result again succeeds.
         """
         if not self.columns:
             return pa.table({}).to_reader()
@@ -203,6 +204,8 @@ class Result:
     def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool | None) -> "_Stream[T]":
         """Begin a stream. If unread records may still widen its columns, first run the statement to its end."""
         stream = _Stream(self._session, self._statement, open_parts)
+        if any(topic in self._session.late_topics for topic in self._statement.tables):
+            complete = True
         if stream.is_finished or not self._may_widen(complete=complete):
             return stream
         # A join or a series can have far more rows than its topics, and its reader may want only the first.

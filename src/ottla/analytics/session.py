@@ -11,7 +11,7 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from shutil import rmtree
 from tempfile import mkdtemp
-from typing import Final, TypeVar
+from typing import TypeVar
 
 import duckdb
 from msgspec.structs import replace
@@ -22,19 +22,18 @@ from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.engines import engine_for
 from ottla.analytics.engines.interface import Form, Output, Signature
-from ottla.analytics.errors import AnalyticsError, BadRecordError, CompactedError
+from ottla.analytics.errors import AnalyticsError, BadRecordError, CompactedError, LateColumnsError
 from ottla.analytics.precision import Precision
 from ottla.analytics.rewriting.fractions import without_conversions
 from ottla.analytics.scans.cluster import Cluster
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
+from ottla.analytics.scans.late_topics import LateTopics
 from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
 from ottla.analytics.statement_thread import StatementThread
 from ottla.analytics.user_tables import UserTables
 
 T = TypeVar("T")
-
-_WIDER_COLUMNS_ADVICE: Final = 'rows with the earlier columns were already returned, so use infer="all"'
 
 
 class Session:
@@ -64,6 +63,7 @@ class Session:
         """Changes whenever a run ends."""
         self.has_unread_rows = False
         """Whether another run would cut off a result."""
+        self.late_topics: LateTopics = set()
         self.thread = StatementThread(self._interrupt)
         self._lock = threading.Lock()
         self._is_closed = False
@@ -110,6 +110,8 @@ class Session:
                 return action()
             except Exception as error:
                 cause = self._fail(error)
+                if isinstance(cause, WiderColumnsError):
+                    self.late_topics.add(cause.topic)
                 raise self._explained(cause) from cause.__cause__
 
         # The statement that holds the lock may be the caller, if the result was registered as a table.
@@ -201,7 +203,7 @@ class Session:
             return self.catalog.statement.execution.is_repeatable
         if isinstance(error, duckdb.OutOfRangeException | duckdb.ConversionException):
             try:
-                return self.catalog.avoid_overflow(error)
+                return self.catalog.widen_types(error)
             finally:
                 self._end_run()
         if isinstance(error, duckdb.BinderException):
@@ -213,9 +215,10 @@ class Session:
 
     def _explained(self, error: Exception) -> Exception:
         if isinstance(error, WiderColumnsError):
-            return BadRecordError(
-                error.topic, error.partition, error.offset, f"{error.reason}; {_WIDER_COLUMNS_ADVICE}"
-            )
+            reason = f"{error.reason}; rows with the earlier columns were already returned"
+            late = LateColumnsError(error.topic, error.partition, error.offset, reason)
+            late.add_note(advice.RUN_AGAIN)
+            return late
         if isinstance(error, BadRecordError):
             error.add_note(advice.SKIPPING)
         if isinstance(error, duckdb.OutOfMemoryException):

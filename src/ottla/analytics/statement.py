@@ -46,6 +46,8 @@ class Statement:
         self.reads_doubles = "summarize" in text.lower() and "summarize" in self.words
         """Whether its tables have doubles for the fractions without a schema. SUMMARIZE has no place for a cast."""
         self.may_read_hugeints = True
+        self.is_trial = False
+        """Whether a wrong type is an expected outcome, and no reason to read a large topic."""
         self.integer_overflow: duckdb.Error | None = None
         self.has_fractions = False
         """Whether any of its tables has such fractions."""

@@ -8,7 +8,7 @@ from typing import Final
 import duckdb
 
 from ottla.analytics.advice import for_command_line
-from ottla.analytics.errors import AnalyticsError, TopicChangedError
+from ottla.analytics.errors import AnalyticsError, LateColumnsError, TopicChangedError
 from ottla.client import AuthorizationError, KafkaError
 from ottla.formats.registry.rest import RegistryClientError
 
@@ -120,6 +120,9 @@ def for_client(error: Exception) -> PostgresError:
     if isinstance(error, duckdb.ConversionException) and (failure := _FAILURE.search(str(error))):
         error = duckdb.InvalidInputException(failure[1])
     message = for_command_line(str(error))
+    if isinstance(error, LateColumnsError):
+        hint = "Run the statement again: it then finds all columns first."
+        return PostgresError(SqlState.SERIALIZATION_FAILURE, message, hint=hint)
     if "Division by zero" in message and not isinstance(error, duckdb.ConversionException):
         # DuckDB would quote the translation, and advise a setting that is locked.
         message = "Division by zero"

@@ -34,6 +34,7 @@ class Executor:
     def __init__(
         self, connection: Connection, variables: Variables, cancellation: Cancellation, process_id: int
     ) -> None:
+        self._connection = connection
         self.variables = variables
         self.transaction = Transaction(variables)
         self.namespace = Namespace()
@@ -63,7 +64,8 @@ class Executor:
         query = self._parse(respell(without_database(tokens)))
         backend: Backend = self._catalog if is_catalog_query(query.tree) else self._topics
         text = f"{query.prefix} {query.body}".lstrip()
-        types = parameter_types(query, oids, self._catalog.parser, backend.describe)
+        with self._connection._trials():  # noqa: SLF001 - not for users
+            types = parameter_types(query, oids, self._catalog.parser, backend.describe)
         return Prepared(command=command, select=Select(text, backend), parameter_types=types, size=size)
 
     def require_usable(self, command: Command | None) -> None:

@@ -31,6 +31,7 @@ from ottla.analytics.postgres.processes.state import SessionState, Setup, pickle
 from ottla.analytics.postgres.session import Session
 from ottla.analytics.postgres.settings import DATABASE, HOST, GatewaySettings
 from ottla.analytics.postgres.variables import Variables
+from ottla.analytics.scans.late_topics import SharedLateTopics
 
 _log: Final = logging.getLogger(__name__)
 
@@ -109,6 +110,7 @@ class Gateway:
         self._clients: set[_Client] = set()
         self._clients_lock = threading.Lock()
         self._processes: SessionProcesses | None = None
+        self._late_topics = SharedLateTopics()
         self._stopping = threading.Event()
         self._thread = threading.Thread(target=self._listen, name="ottla-gateway", daemon=True)
 
@@ -137,6 +139,7 @@ class Gateway:
             time.sleep(_WATCH_INTERVAL_S)
         if self._processes is not None:
             self._processes.close()
+        self._late_topics.close()
 
     @property
     def address(self) -> tuple[str, int]:
@@ -160,6 +163,7 @@ class Gateway:
             return None
         setup = Setup(
             connect=connect,
+            late_topics=self._late_topics,
             query_bytes_max=self._settings.query_bytes_max,
             message_bytes_max=self._settings.message_bytes_max,
             send_timeout_ms=self._settings.statement_timeout_ms,
@@ -251,4 +255,5 @@ class Gateway:
         with self._connect(memory_limit=f"{self._settings.query_bytes_max}B") as connection:
             if not connection.sandboxed:
                 raise ValueError("the gateway needs connections that are opened with sandboxed=True")
+            connection._share(self._late_topics)  # noqa: SLF001 - not for users
             yield connection

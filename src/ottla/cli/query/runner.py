@@ -13,12 +13,12 @@ from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, 
 from ottla.analytics.cells import UnprintableError
 from ottla.analytics.connection import MEMORY_LIMIT_BYTES
 from ottla.analytics.database import words_of
-from ottla.analytics.decoding import WiderColumnsError
+from ottla.analytics.errors import LateColumnsError
 from ottla.analytics.watchdog import MemoryCeiling
 from ottla.cli.calls.schemas import failure_of
 from ottla.cli.options import Failure
 from ottla.cli.output.pipe import stdout_is_file, stdout_is_pipe
-from ottla.cli.output.printing import count_text, emit, say
+from ottla.cli.output.printing import count_text, emit, put, say
 from ottla.cli.query.options import QueryOptions
 from ottla.cli.query.output import encoded, print_table, replacing, rows_of, with_readable_headers, write_parquet
 from ottla.cli.query.scripts import Statement
@@ -127,7 +127,7 @@ def explained(place: str = "") -> Iterator[None]:
     except BaseException as error:
         # A write notes how many records it has left in the topic.
         for note in getattr(error, "__notes__", ()):
-            if note not in (advice.SKIPPING, advice.MORE_MEMORY):
+            if note not in advice.FOR_TRACEBACKS:
                 say(advice.for_command_line(note))
         if isinstance(error, RegistryClientError):
             raise failure_of(error) from None
@@ -138,7 +138,9 @@ def explained(place: str = "") -> Iterator[None]:
 
 
 def _fix_of(error: Exception) -> str | None:
-    if isinstance(error, BadRecordError) and not isinstance(error.__context__, WiderColumnsError):
+    if isinstance(error, LateColumnsError):
+        return "write the result to a file, or pass --infer all."
+    if isinstance(error, BadRecordError):
         return (
             f"`ottla consume {error.topic} -p {error.partition} -o {error.offset} -n 1` prints the record; "
             "--skip-bad-records skips and counts such records."
@@ -153,8 +155,21 @@ def _fix_of(error: Exception) -> str | None:
 def _print(result: Result, output: str, watch: Watch) -> None:
     if not result.columns:
         return
-    # A file is read only when it is complete. A person at a terminal may want only the first rows.
-    complete = False if sys.stdout.isatty() else stdout_is_file() or None
+    if not sys.stdout.isatty():
+        # A file is read only when it is complete.
+        _print_rows(result, output, watch, complete=stdout_is_file() or None)
+        return
+    # A person at a terminal may want only the first rows, and can disregard those of a false start.
+    try:
+        _print_rows(result, output, watch, complete=False)
+    except LateColumnsError as error:
+        # On stdout, so that the rows are never repeated without it.
+        put(f"\nA later record of {error.topic} needs other columns. Disregard the rows above: all rows follow.\n\n")
+        sys.stdout.flush()
+        _print_rows(result, output, watch, complete=True)
+
+
+def _print_rows(result: Result, output: str, watch: Watch, *, complete: bool | None) -> None:
     names, pages = rows_of(result, output, complete=complete)
     if sys.stdout.isatty() or stdout_is_pipe():
         # The rows may reach the terminal that shows the bar.

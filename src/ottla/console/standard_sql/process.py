@@ -17,6 +17,7 @@ import pyarrow as pa
 from ottla.analytics import AnalyticsError, BadRecordError, Connection, Result, advice, connect, headers
 from ottla.analytics.cells import UnprintableError, cells_of
 from ottla.analytics.database import Column
+from ottla.analytics.errors import LateColumnsError
 from ottla.analytics.watchdog import MemoryCeiling, Watchdog
 from ottla.client import AuthorizationError, KafkaError
 from ottla.console.settings import QUERY_MEMORY
@@ -111,6 +112,13 @@ def _start(connection: Connection, sql: str) -> tuple[Result, list[str]]:
 
 
 def _answer(result: Result, warnings: list[str]) -> Answer:
+    try:
+        return _first_rows(result, warnings)
+    except LateColumnsError:
+        return _first_rows(result, warnings)  # This run finds all columns first.
+
+
+def _first_rows(result: Result, warnings: list[str]) -> Answer:
     rows: list[msgspec.Raw] = []
     size = 0
     for row in _encoded_rows(result):

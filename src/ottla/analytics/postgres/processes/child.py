@@ -63,6 +63,7 @@ class SessionProcess:
         connect = pickle.loads(self._setup.connect)  # noqa: S301 - from the parent
         connection = connect(memory_limit=f"{self._setup.query_bytes_max}B")
         connection._session.thread.may_abandon = False  # noqa: SLF001 - only the owner of the process may use it
+        connection._share(self._setup.late_topics)  # noqa: SLF001 - not for users
         self._executor = executor = Executor(connection, state.variables, self._cancellation, state.process_id)
         self._session = Session(self._channel, executor, self._cancellation)
         failed = None

@@ -18,6 +18,7 @@ from ottla.analytics.postgres.errors import SqlState
 from ottla.analytics.postgres.portals import Backend, Prepared
 from ottla.analytics.postgres.transaction import Transaction
 from ottla.analytics.postgres.variables import Variables
+from ottla.analytics.scans.late_topics import SharedLateTopics
 
 CANCEL: Final = "cancel"
 """To the child. It answers with the same when the request has taken effect."""
@@ -29,6 +30,7 @@ class Setup(Struct, frozen=True, kw_only=True):
     """What is the same for all sessions of a gateway."""
 
     connect: bytes
+    late_topics: SharedLateTopics
     query_bytes_max: int
     message_bytes_max: int
     send_timeout_ms: int
