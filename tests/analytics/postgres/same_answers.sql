@@ -184,3 +184,28 @@ SELECT count(*), max((WITH c AS (SELECT 3 small) SELECT small / 2 FROM c)) FROM 
 SELECT stddev(x) FILTER (WHERE x > 1) OVER w, sum(x) FILTER (WHERE x > 1) OVER w, avg(x) FILTER (WHERE x > 1) OVER w FROM (VALUES (1), (2), (7)) t(x) WINDOW w AS (ORDER BY x) ORDER BY x
 SELECT power(2::numeric, 53)::bigint, (2.0 ^ 63 - 1)::bigint
 SELECT (power(100000.5, 3) * power(100000.5, 3))::float
+-- Shared columns of sides that refer to an outer query or to another shared column
+SELECT (SELECT a / 2 FROM (SELECT n::int a) x JOIN (SELECT n * 1.0 a) y USING (a)), (SELECT a / 2 FROM (SELECT 1 a) x NATURAL JOIN (SELECT f a) y) FROM (VALUES (1, 1::float8)) o(n, f)
+SELECT l.* FROM (VALUES (1.0)) o(n), LATERAL (SELECT * FROM (SELECT 2 z, 1 a) x JOIN unnest(ARRAY[n]) y(a) USING (a)) l
+WITH c AS (SELECT 1.0 n) SELECT (SELECT (WITH d AS (SELECT n * m AS a) SELECT a / 2 FROM (SELECT 1 a) x JOIN d USING (a)) FROM (SELECT 1 m) p) FROM c
+SELECT k, (SELECT a / 2 FROM (SELECT k a) x JOIN (SELECT max(n) a) y USING (a)) FROM (VALUES (1, 1.0)) o(k, n) GROUP BY 1
+SELECT (SELECT b / 2 FROM (SELECT 1 b) p JOIN (SELECT a AS b) q USING (b)) FROM (SELECT 1 a) x JOIN (SELECT 1.0 a) y USING (a)
+WITH c AS (SELECT a FROM (SELECT 1 a) x JOIN (SELECT 1.0 a) y USING (a)) SELECT a / 2 FROM (SELECT 1 a) z JOIN c USING (a)
+SELECT id, (SELECT count(a / 2) FROM (SELECT small a) x JOIN (SELECT s.big a FROM sales s WHERE s.id = o.id) y USING (a)) FROM sales o ORDER BY id
+SELECT a / 2 FROM (SELECT 1 a) x JOIN (SELECT 1.0 a, '10:00+01'::timetz t) y USING (a)
+-- Infinities and NaN that are no errors
+SELECT x + 1, x - x, x * 0, x * x, 1 / x, exp(x), exp(-x), ln(x), sqrt(x), power(x, -1), power(0.5, x), power(-1, x), degrees(x) FROM (VALUES ('inf'::float8), ('nan'), (NULL)) t(x)
+SELECT cot(0), atanh(1), cosh(1000), sin('nan'), power(0, 0), power(-2, 3), 0 * 1e-300::float8, log(NULL, 0), log(0, NULL), power(NULL::float8, -1), '0e-400'::float8, '5e-324'::float8, 2::real * '1.5', sqrt('4'), exp(-9000.0)::float
+SELECT sum(x), avg(x), stddev(x), covar_pop(x, 1), sum(x) FILTER (WHERE x > 0), sum(DISTINCT x ORDER BY x) FROM (VALUES ('-inf'::float8), (1)) t(x)
+SELECT CASE WHEN x > 0 THEN ln(x) END, x > 0 AND ln(x) > 0, x <= 0 OR log(x) > 0, x <> 0 AND 4 / x > 1, sqrt(nullif(x, -1)) FROM (VALUES (0), (-1), (2), (NULL)) t(x)
+SELECT sum(ln(x)) FILTER (WHERE x > 0), avg(4 / x) FILTER (WHERE x <> 0), array_agg(DISTINCT sqrt(x) ORDER BY sqrt(x)) FILTER (WHERE x >= 0), count(*) FILTER (WHERE x > 0 AND ln(x) > 0) FROM (VALUES (0), (-1), (4)) t(x)
+SELECT x > 0 AND ln(x) > 0, sum(ln(x)) FILTER (WHERE x > 0) OVER () FROM (VALUES (0), (4)) t(x) GROUP BY x, x > 0 AND ln(x) > 0 ORDER BY x
+SELECT count(*) FROM (SELECT ln(ratio) AS l FROM sales WHERE ratio > 0 AND small >= 0 AND sqrt(small) > 1) t WHERE l < 1
+-- Large literals
+SELECT 1e20, (1e20 + 1)::text, (1e37 - 1)::text, (-1.5e25)::text, 1e20 % 7, 100000000000000000001 = 1e20, (1e19 + 1)::text, 1e20::numeric::text, 1e23::float8 = '1e23', 1.2345678901234567e25::float8::text
+SELECT (1e30 * 1e30)::float, (1e20 / 3)::float, (1e100 * 10)::float, (1e100 + 1e100)::float, 1::float - 1e100, 0e400
+SELECT count(*), coalesce(avg(price), 1e30)::float, max(ratio * 1e30) FROM sales WHERE price / 3 < 1e30 AND big > -1e25
+SELECT x::float FROM (VALUES (0.123456789012), (1e30)) t(x)
+-- Digits beyond microseconds
+SELECT t::interval FROM unnest('{00:00:00.0000019,-1 day -00:00:59.9999999,00:00:00.0000025,1.9 microseconds,-1.5 us,0.0000025 seconds,1.0019 ms 2.5 days,1.25,.5 s,1.5 MINUTES 0.7 usec ago,NULL}'::text[]) t
+SELECT time '10:00' + '1.9 us', INTERVAL '00:00:00.0000019', INTERVAL '1.9 microseconds', INTERVAL '2 us' = '1.9 us', INTERVAL '2 us' = '00:00:00.0000019', '{1.9 us}'::interval[], '{10:00:00.0000019}'::time[], '{2024-01-01 10:00:00.0000019+02}'::timestamp[]

@@ -33,6 +33,7 @@ LINES = Path(__file__).with_name("same_answers.sql").read_text(encoding="utf-8")
 ABOUT_THE_SERVER = re.compile(r"has_\w+_privilege|current_schemas")
 # An array of arrays has the type json, as docs/reference/analytics.md says.
 KNOWN_DIFFERENCES = re.compile(r"array_agg \w+\[\]")
+OUTSIDE_THE_DOMAIN = ("22003", "22012", "2201E", "2201F")
 
 
 @pytest.fixture(scope="module")
@@ -140,6 +141,10 @@ def compared(call, rows, client, real):
     answer = theirs = ask(real, statement)
     if isinstance(theirs, Answer):
         answer = ask(client, statement)
+    elif len(rows) == 1 and theirs.sqlstate in OUTSIDE_THE_DOMAIN:
+        ours = ask(client, statement)
+        if isinstance(ours, Answer) and ours.types[0] in ("float4", "float8", "numeric"):
+            yield statement, f"{ours.rows}, not the error {theirs}"
     if isinstance(answer, Answer):
         yield statement, difference(statement, answer, theirs)
     elif len(rows) > 1 and (answer is theirs or isinstance(answer, psycopg.DataError)):
@@ -152,6 +157,7 @@ def compared(call, rows, client, real):
     [
         *((f"{number} / 0", "22012", "by zero") for number in ("1", "1.5", "1::float", "INTERVAL '1 day'")),
         ("1.5 % 0", "22012", "by zero"),
+        *((value, "22000", "38 digits") for value in ("1e100 + 1", "1 - 1e100", "1e100 % 7", "1e37 + 1 / 3.0")),
         ("'2.5'::int", "22000", "invalid input syntax"),
         ("'01/02/03'::date", "22000", "YYYY-MM-DD"),
         ("current_date > '01/02/03'", "22000", "YYYY-MM-DD"),
@@ -199,6 +205,49 @@ def compared(call, rows, client, real):
 def test_refusals_say_why(client, orders, expression, state, words):
     with fails_with(state, match=re.escape(words)):
         client.execute(f"SELECT {expression}".replace("ORDERS", orders))
+
+
+@each_row(
+    "expression",
+    [
+        *("ln(0.0)", "log(0)", "log10(-1::float8)", "ln('-inf'::float8)", "log(1, 5)", "log(0, 5)", "log(2, -1.0)"),
+        *("sqrt(-1.0)", "sqrt(-1)", "power(0.0, -1)", "0 ^ -1", "pow(-1, 0.5)", "power(-8::float8, 0.5)"),
+        *("power(10, 400)", "power(10, -400)", "exp(1000)", "exp(-1000)", "exp(9000.0)", "degrees(1e308)"),
+        *("acos(2)", "asin(-1.5)", "acosh(0)", "atanh(2)", "sin('inf')", "cos('inf')", "tan('inf')", "cot('inf')"),
+        *(f"{value} FROM (VALUES (1e308::float8)) t(x)" for value in ("x + x", "-x - x", "x * 2", "2 * x", "x / 0.1")),
+        *(f"{value} FROM (VALUES (1e-300::float8)) t(x)" for value in ("x * x", "x / 1e300", "x::real")),
+        *(f"{value} FROM (VALUES (3e38::real)) t(x)" for value in ("x + x", "x * x", "x / 0.1::real")),
+        *(
+            f"{value} FROM (VALUES (1e308::float8, 1), (1.5e308, 2)) t(x, y)"
+            for value in ("sum(x)", "avg(x)", "sum(x) OVER ()", "stddev(x)", "covar_pop(x, x)", "regr_slope(y, x)")
+        ),
+        *("'1e400'::float8", "'1e-400'::text::float8", "'1e39'::real", "1e400::float8", "'{1e400}'::float8[]"),
+    ],
+)
+def test_a_result_outside_the_domain_or_the_range_is_the_same_error(both, expression):
+    ours, theirs = (ask(connection, f"SELECT {expression}") for connection in both)
+    assert isinstance(ours, psycopg.DataError), ours
+    assert ours.sqlstate == theirs.sqlstate
+
+
+@each_row(
+    ("kind", "text"),
+    [
+        ("time", "10:00:00.0000019"),
+        ("timestamp", "2024-01-01 23:59:59.9999999"),
+        ("timestamp", "2024-01-01 10:00:00+02"),
+        ("timestamptz", "2024-01-01 10:00:00.1234567+02"),
+        ("timestamptz[]", "{2024-01-01 10:00:00.1234567+02,NULL}"),
+        ("interval", "1 day +00:00:00.0000019"),
+        ("float8", "1e400"),
+        ("float4", "1e-30"),
+    ],
+)
+def test_a_parameter_is_rounded_and_checked(both, kind, text):
+    results = (connection.pgconn.exec_params(f"SELECT $1::{kind}".encode(), [text.encode()]) for connection in both)
+    state = psycopg.pq.DiagnosticField.SQLSTATE
+    ours, theirs = (result.error_field(state) or result.get_value(0, 0) for result in results)
+    assert ours == theirs
 
 
 def test_errors_do_not_quote_the_translation(client):

@@ -28,6 +28,8 @@ class SqlState(StrEnum):
     DATA_EXCEPTION = "22000"
     NUMERIC_VALUE_OUT_OF_RANGE = "22003"
     DIVISION_BY_ZERO = "22012"
+    INVALID_ARGUMENT_FOR_LOGARITHM = "2201E"
+    INVALID_ARGUMENT_FOR_POWER_FUNCTION = "2201F"
     CHARACTER_NOT_IN_REPERTOIRE = "22021"
     INVALID_PARAMETER_VALUE = "22023"
     INVALID_TEXT_REPRESENTATION = "22P02"
@@ -100,6 +102,11 @@ _STATES: Final[tuple[tuple[type[Exception], str, SqlState], ...]] = (
     (duckdb.NotImplementedException, "", SqlState.FEATURE_NOT_SUPPORTED),
     (duckdb.InternalError, "", SqlState.INTERNAL_ERROR),
     (duckdb.Error, "Division by zero", SqlState.DIVISION_BY_ZERO),
+    (duckdb.Error, "value out of range: ", SqlState.NUMERIC_VALUE_OUT_OF_RANGE),
+    (duckdb.Error, "input is out of range", SqlState.NUMERIC_VALUE_OUT_OF_RANGE),
+    (duckdb.Error, "cannot take logarithm", SqlState.INVALID_ARGUMENT_FOR_LOGARITHM),
+    (duckdb.Error, "cannot take square root", SqlState.INVALID_ARGUMENT_FOR_POWER_FUNCTION),
+    (duckdb.Error, " raised to a ", SqlState.INVALID_ARGUMENT_FOR_POWER_FUNCTION),
     (duckdb.Error, "", SqlState.DATA_EXCEPTION),
     (AuthorizationError, "", SqlState.INSUFFICIENT_PRIVILEGE),
     (KafkaError, "", SqlState.SYSTEM_ERROR),

@@ -8,12 +8,14 @@ from typing import Final
 
 import duckdb
 import pyarrow as pa
+from duckdb.sqltypes import VARCHAR
 
 from ottla.analytics.connection import Connection
 from ottla.analytics.database import Column, literal
 from ottla.analytics.field_names import FieldNames
 from ottla.analytics.postgres.dialect.clock import Clock
-from ottla.analytics.postgres.dialect.functions import PLACES, Macros
+from ottla.analytics.postgres.dialect.functions import PLACES, Macros, calls
+from ottla.analytics.postgres.errors import PostgresError
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.settings import DATABASE
 from ottla.analytics.postgres.statements.trees import Parser
@@ -51,7 +53,7 @@ class Topics:
         )
         for function, name in names.items():
             self._execute(f'CREATE MACRO "{function}"() AS {literal(name)}')
-        self._translator = Translator(Parser(connection.database), ask_catalog, self.describe)
+        self._translator = Translator(Parser(connection.database), ask_catalog, self._describe_part)
         self._macros = Macros(self._execute)
         self._clock = Clock(self._execute)
 
@@ -62,16 +64,13 @@ class Topics:
         return _fields(self._idle_connection().columns(topic, latest))
 
     def describe(self, text: str, arguments: Sequence[Argument] = ()) -> list[Field]:
-        connection = self._idle_connection()
-        query, values = self._translator.translate(text, arguments)
-        self._macros.use_numbers()
-        self._macros.create_for(query)
-        return _fields(connection.describe(query, values))
+        return _fields(self._columns_of(text, arguments))
 
     def run(self, text: str, arguments: Sequence[Argument]) -> Rows:
         """A query whose first rows overflow a decimal runs again, with fewer places for quotients and means.
 
-        If no decimal holds a result of ``exp`` or the like, or their product, it runs again with doubles for them.
+        If no decimal holds a result of ``exp`` or the like, their product, or what it computes from a literal such as
+        ``1e30``, it runs again with doubles for them.
         """
         self._idle_connection()
         query, values = self._translator.translate(text, arguments)
@@ -85,7 +84,8 @@ class Topics:
             try:
                 return self._start(query, values, warnings)
             except (duckdb.ConversionException, duckdb.OutOfRangeException) as error:
-                if _BEYOND_NUMERIC in str(error) and not keeps_doubles:
+                is_literal_too_large = "DECIMAL" in str(error) and calls(query, "_large_literal")
+                if (_BEYOND_NUMERIC in str(error) or is_literal_too_large) and not keeps_doubles:
                     keeps_doubles = True
                 elif fewer and _needs_fewer_places(error, places) and self._macros.has_setting(query, "places"):
                     places = fewer.pop(0)
@@ -97,6 +97,23 @@ class Topics:
 
     def interrupt(self) -> None:
         self._connection.interrupt()
+
+    def _describe_part(self, text: str, arguments: Sequence[Argument]) -> list[Field]:
+        """A table in a query can have a type that no result can, such as ``BIT``. That counts as text."""
+        fields = []
+        for column in self._columns_of(text, arguments):
+            try:
+                fields.append(field_of(column.name, column.type))
+            except PostgresError:
+                fields.append(field_of(column.name, VARCHAR))
+        return fields
+
+    def _columns_of(self, text: str, arguments: Sequence[Argument]) -> Sequence[Column]:
+        connection = self._idle_connection()
+        query, values = self._translator.translate(text, arguments)
+        self._macros.use_numbers()
+        self._macros.create_for(query)
+        return connection.describe(query, values)
 
     def _start(self, query: str, values: dict[str, object], warnings: list[str]) -> Rows:
         """Start again whenever binding or reading shows that the macros lack the names of fields."""

@@ -3,22 +3,21 @@
 import re
 from collections.abc import Callable, Sequence
 from contextlib import closing, suppress
-from functools import partial
+from functools import partial, reduce
 from typing import Final
 
 import duckdb
 from msgspec import Struct
 
-from ottla.analytics.database import identifier
 from ottla.analytics.postgres.catalog.definitions import STATEMENTS
 from ottla.analytics.postgres.dialect.builder import Values
-from ottla.analytics.postgres.dialect.names import table_name, with_column_names
-from ottla.analytics.postgres.dialect.stars import has_unknown_order, outline, uses_shared_columns, with_join_columns
+from ottla.analytics.postgres.dialect.names import with_column_names
+from ottla.analytics.postgres.dialect.stars import has_unknown_order, scopes, uses_shared_columns, with_join_columns
 from ottla.analytics.postgres.dialect.translation import translate
-from ottla.analytics.postgres.errors import PostgresError, unsupported
+from ottla.analytics.postgres.errors import unsupported
 from ottla.analytics.postgres.portals import Rows
 from ottla.analytics.postgres.statements.tokens import substitute
-from ottla.analytics.postgres.statements.trees import Node, Parser, find, nodes, transform
+from ottla.analytics.postgres.statements.trees import Node, Parser, find, nodes, paths, transform
 from ottla.analytics.postgres.values.arguments import Argument
 from ottla.analytics.postgres.values.types import Field
 
@@ -85,42 +84,66 @@ class Translator:
         return _Translation(text=text, parameters=parameters, compiled=values.read, size=size)
 
     def _with_join_columns(self, tree: Node, arguments: Sequence[Argument]) -> Node:
-        """Apply ``with_join_columns`` to each SELECT that may need it. Return the same tree if none does."""
-        is_changed = False
-        fields_of = partial(self._fields_of, tree, arguments)
+        """Apply ``with_join_columns`` to each SELECT that may need it. Return the same tree if none does.
 
-        def needs_types(node: Node) -> bool:
-            # For the parts too, a chain of CTEs would take exponential time.
-            return not self._is_describing and uses_shared_columns(node)
+        A side of a join can take a shared column from a CTE or from an outer query, whose type is then not yet right.
+        So each pass describes the tables as the previous one has left them, until that changes nothing.
+        """
+        joins = sum(has_unknown_order(node) or self._needs_types(node) for node in nodes(tree))
+        result = tree
+        for number in range(min(joins, 1) if self._is_describing else joins):
+            previous = result
+            fields_of = partial(self._fields_of, previous, arguments, is_first_pass=number == 0)
+            result = transform(tree, partial(self._joined, fields_of, partial(self._described, previous, arguments)))
+            if self._parser.text(result) == self._parser.text(previous):
+                return previous
+        return result
 
-        def joined(node: Node) -> Node:
-            nonlocal is_changed
-            result = node
-            if has_unknown_order(node):
-                result = with_join_columns(node, self._parser, fields_of)
-            elif needs_types(node):
-                with suppress(duckdb.BinderException, duckdb.CatalogException, PostgresError):  # The query reports it.
-                    result = with_join_columns(node, self._parser, fields_of)
-            is_changed |= result is not node
-            return result
+    def _needs_types(self, node: Node) -> bool:
+        # For the parts too, a chain of CTEs would take exponential time.
+        return not self._is_describing and uses_shared_columns(node)
 
-        if not any(has_unknown_order(node) or needs_types(node) for node in nodes(tree)):
-            return tree
-        changed = transform(tree, joined)
-        return changed if is_changed else tree
-
-    def _fields_of(self, tree: Node, arguments: Sequence[Argument], select: Node, table: Node) -> list[Field]:
-        """Return the columns of a table, in a SELECT of the query ``tree``."""
-        scope = {"cte_map": {"map": _visible_ctes(tree, _locations(select["from_table"]))}}
-        alone = self._parser.query("SELECT *") | scope | {"from_table": table}
-        name = table_name(table)
+    def _joined(self, fields_of: Callable[[Node], list[Field]], bind_query: Callable[[], object], node: Node) -> Node:
+        if has_unknown_order(node):
+            return with_join_columns(node, self._parser, fields_of)
+        if not self._needs_types(node):
+            return node
         try:
-            if not name:
-                return self._described(alone, arguments)
-            star = self._parser.query(f"SELECT {identifier(name)}.*")
-            return self._described(star | scope | {"from_table": select["from_table"]}, arguments)
-        except duckdb.BinderException:  # It refers to an outer query, or DuckDB cannot qualify WITH ORDINALITY.
-            return self._described(transform(alone, partial(outline, parser=self._parser)), arguments)
+            return with_join_columns(node, self._parser, fields_of)
+        except (duckdb.BinderException, duckdb.CatalogException):
+            bind_query()  # A mistake in the query has its own error.
+            raise unsupported("a shared column of this join", "Join with ON, and name the table.") from None
+
+    def _fields_of(self, tree: Node, arguments: Sequence[Argument], table: Node, *, is_first_pass: bool) -> list[Field]:
+        """Return the columns of a table of the query ``tree``. In the first pass, ``table`` is further translated."""
+        path = next(path for path in paths(tree) if _is_same_table(path[0], table))
+        alone = _in_scope(self._parser.query("SELECT *"), table if is_first_pass else path[0], tree)
+        with suppress(duckdb.BinderException):
+            return self._described(alone, arguments)
+        with suppress(duckdb.BinderException):
+            return self._described(reduce(partial(self._lateral, tree), scopes(path), alone), arguments)
+        return self._described(reduce(partial(self._grouped, tree), scopes(path), alone), arguments)
+
+    def _lateral(self, tree: Node, query: Node, scope: tuple[Node, Node]) -> Node:
+        """Return a query with the same columns, in which ``query`` can refer to a table outside it."""
+        _, table = scope
+        outer = self._parser.query("SELECT _inner.* FROM _outer, (SELECT 1) _inner")
+        join = outer["from_table"]
+        sides = {"left": table, "right": _subquery(query, "_inner", self._parser)}
+        return _in_scope(outer, table, tree) | {"from_table": join | sides}
+
+    def _grouped(self, tree: Node, query: Node, scope: tuple[Node, Node]) -> Node:
+        """Like ``_lateral``, for a query that uses the aggregates of an outer SELECT."""
+        select, table = scope
+        if table is not select["from_table"]:
+            return self._lateral(tree, query, scope)
+        row = self._parser.query("SELECT _inner") | {"from_table": _subquery(query, "_inner", self._parser)}
+        scalar = self._parser.expression("(SELECT 1) AS _row")
+        outer = self._parser.query("SELECT $row", row=scalar | {"subquery": scalar["subquery"] | {"node": row}})
+        keys = [key for key in select["group_expressions"] + select["select_list"] if key["class"] == "COLUMN_REF"]
+        groups = {"group_expressions": keys, "group_sets": [list(range(len(keys)))]} if keys else {}
+        rows = _subquery(_in_scope(outer, table, tree) | groups, "_rows", self._parser)
+        return self._parser.query("SELECT _row.*") | {"from_table": rows}
 
     def _columns_of_topic(self, table: Node) -> list[str]:
         try:
@@ -179,6 +202,20 @@ class Translator:
         return translation
 
 
+def _is_same_table(node: Node, table: Node) -> bool:
+    return "class" not in node and all(node.get(key) == table[key] for key in ("type", "query_location"))
+
+
+def _subquery(query: Node, alias: str, parser: Parser) -> Node:
+    table: Node = parser.query("FROM (SELECT 1)")["from_table"]
+    return table | {"alias": alias, "subquery": table["subquery"] | {"node": query}}
+
+
+def _in_scope(select: Node, table: Node, tree: Node) -> Node:
+    """Return a SELECT from a table of the query ``tree``, with the CTEs that it can refer to."""
+    return select | {"from_table": table, "cte_map": {"map": _visible_ctes(tree, _locations(table))}}
+
+
 def _visible_ctes(tree: Node, tables: set[int]) -> list[Node]:
     """Return the CTEs that some tables can refer to. A recursive one that contains them has only its first part."""
     visible: dict[str, Node] = {}
@@ -197,7 +234,7 @@ def _visible_ctes(tree: Node, tables: set[int]) -> list[Node]:
 
 def _locations(tree: Node) -> set[int]:
     """Return where the tables are in the text. Unlike their nodes, that stays the same during a translation."""
-    tables = (node for node in nodes(tree) if node.get("type") in ("BASE_TABLE", "SUBQUERY"))
+    tables = (node for node in nodes(tree) if node.get("type") in ("BASE_TABLE", "SUBQUERY", "TABLE_FUNCTION"))
     return {table["query_location"] for table in tables}
 
 

@@ -14,6 +14,7 @@ _DIVISORS: Final = {
     "regr_slope": ("regr_sxx", "regr_sxx"),
     "regr_intercept": ("regr_sxx", "regr_sxx"),
 }
+_OF_PAIRS: Final = ("covar_pop", "covar_samp", "regr_avgx", "regr_avgy", "regr_r2", "regr_sxx", "regr_sxy", "regr_syy")
 _COLLECTING: Final = ("array_agg", "string_agg", "json_agg", "jsonb_agg")
 _RENAMED: Final = {"every": "bool_and"}
 
@@ -31,10 +32,8 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
         call = call | {"order_bys": template["order_bys"]}
     if name in _BY_ARGUMENT and len(arguments) == 1:
         return _sum_or_mean(name, call, builder)
-    if name in _SPREADS and len(arguments) == 1:
-        return builder.call("_spread", call, _of_argument_type(call))
-    if name in _DIVISORS:
-        return builder.call("_unless_constant", call, *(renamed(call, divisor) for divisor in _DIVISORS[name]))
+    if name in (*_SPREADS, *_OF_PAIRS, *_DIVISORS):
+        return _statistic(name, call, builder)
     if name in _RENAMED:
         return renamed(call, _RENAMED[name])
     if name in ("json_agg", "jsonb_agg") and len(arguments) == 1:
@@ -59,7 +58,7 @@ def translate_aggregate(call: Node, builder: Builder) -> Node | None:
 
 def _sum_or_mean(name: str, call: Node, builder: Builder) -> Node:
     [argument] = arguments_of(call)
-    typed = _of_argument_type(call)
+    [typed] = _magnitudes(call, builder)
     # A month and 30 days are not distinct, but their summands would be.
     if call["distinct"] or is_unpacked(argument):
         return builder.call(f"_{name}", call, typed)
@@ -67,6 +66,30 @@ def _sum_or_mean(name: str, call: Node, builder: Builder) -> Node:
         return builder.call("_sum", with_arguments(call, [builder.convert("_summand", argument)]), typed)
     summands = with_arguments(call, [builder.convert("_interval_summand", argument)])
     return builder.call("_mean", call, typed, renamed(summands, "sum"), renamed(summands, "count"))
+
+
+def _statistic(name: str, call: Node, builder: Builder) -> Node:
+    if name in _DIVISORS:
+        divisors = (_statistic(divisor, renamed(call, divisor), builder) for divisor in _DIVISORS[name])
+        return builder.call("_unless_constant", call, *divisors)
+    match _magnitudes(call, builder):
+        case [x] if name in _SPREADS:
+            return builder.call("_spread", call, x)
+        case [y, x]:
+            return builder.call("_finite", call, y, x)
+    return call
+
+
+def _magnitudes(call: Node, builder: Builder) -> list[Node]:
+    """Return an aggregate for each argument, by which a definition knows its type and tells an overflow."""
+    largest = renamed(call, "max") | {"distinct": False}
+    return [with_arguments(largest, [_magnitude(argument, builder)]) for argument in arguments_of(call)]
+
+
+def _magnitude(argument: Node, builder: Builder) -> Node:
+    if is_unpacked(argument):
+        return argument | {"children": [builder.call("_magnitude", *argument["children"])]}
+    return builder.convert("_magnitude", argument)
 
 
 def _of_argument_type(call: Node) -> Node:

@@ -7,8 +7,8 @@ from typing import Final
 
 from ottla.analytics.postgres.dialect import patterns, templates
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, is_unpacked, string_literal
-from ottla.analytics.postgres.dialect.casts import translate_cast, with_typed_literals
-from ottla.analytics.postgres.dialect.functions import is_defined
+from ottla.analytics.postgres.dialect.casts import has_exponent, is_large_literal, translate_cast, with_typed_literals
+from ottla.analytics.postgres.dialect.functions import calls, is_defined
 from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, QUANTIFIERS, SPELLINGS
 from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
 from ottla.analytics.postgres.statements.trees import Node, arguments_of, renamed, with_arguments
@@ -99,10 +99,25 @@ def _rounding(name: str, builder: Builder, arguments: list[Node]) -> Node | None
     return None
 
 
+def _sum_or_remainder(operator: str, builder: Builder, arguments: list[Node]) -> Node | None:
+    """Refuse ``1e100 + 1``, whose literal is a double."""
+    template = "{} % {}" if operator == "%" else f'pg."{operator}"({{}}, {{}})'
+    match arguments:
+        case [large, other] if _is_large(large):
+            return builder.apply(template.format("$0", "pg._beside_large_literal($1, $0)"), large, other)
+        case [other, large] if _is_large(large) and operator != "%":
+            return builder.apply(template.format("pg._beside_large_literal($1, $0)", "$0"), large, other)
+    return None
+
+
+def _is_large(node: Node) -> bool:
+    return is_large_literal(node) or calls(node.get("function_name", ""), "_large_literal")
+
+
 def _is_same(name: str, arguments: list[Node]) -> bool:
     """Return True for arithmetic on numbers as written, which stays a constant for the functions that need one."""
-    is_numeral = [node["class"] == "CONSTANT" and string_literal(node) is None for node in arguments]
-    return name in ("+", "-", "*") and all(is_numeral)
+    are_numerals = all(node["class"] == "CONSTANT" and string_literal(node) is None for node in arguments)
+    return name in ("+", "-", "*") and are_numerals and not any(map(has_exponent, arguments))
 
 
 def _like(function: str, builder: Builder, arguments: list[Node]) -> Node | None:
@@ -357,6 +372,7 @@ def _json_build_array(builder: Builder, arguments: list[Node]) -> Node:
 _RULES: Final[dict[str, _Rule]] = {
     **{operator: partial(_like, function) for operator, function in _LIKE.items()},
     **dict.fromkeys(("~", "regexp_matches", "regexp_like"), _matches),
+    **{operator: partial(_sum_or_remainder, operator) for operator in "+-%"},
     "regexp_full_match": _similar,
     "regexp_replace": _replace,
     "regexp_match": partial(_extraction, "_regexp_match"),

@@ -1,15 +1,17 @@
 """Casts, and the literals whose type PostgreSQL takes from the other operand."""
 
+import math
 import re
 from contextlib import suppress
 from decimal import Decimal
 from typing import Final
 
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, string_literal
+from ottla.analytics.postgres.dialect.functions import PLACES
 from ottla.analytics.postgres.dialect.names import has_star
 from ottla.analytics.postgres.dialect.spelling import ROUNDED_PREFIX
 from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
-from ottla.analytics.postgres.statements.trees import Node, constant_text, find, is_parameter
+from ottla.analytics.postgres.statements.trees import Node, constant_text, find, is_parameter, nodes
 
 _SCALE_HINT: Final = "give a precision and a scale, as in numeric(38, 6)"
 _TEXTS: Final = ("text", "varchar", "bpchar")
@@ -18,13 +20,23 @@ _DECIMALS: Final = ("decimal", "numeric")
 _LOCAL_TIMES: Final = ("date", "timestamp", "timestamp_s", "timestamp_ms")
 _INSTANTS: Final = ("timestamptz", "timestamp with time zone")
 _ROUNDED: Final = {ROUNDED_PREFIX + name: name for name in ("timestamp", "timestamptz")}
+# The suffixes of the definitions `_for_...` and `_each_for_...`, which round text or check its range.
+_INPUTS: Final = {
+    **dict.fromkeys(("double", "float8"), "double"),
+    **dict.fromkeys(("float", "real", "float4"), "real"),
+    **dict.fromkeys(_INSTANTS, "timestamptz"),
+    **{name: name for name in ("time", "timestamp", "interval")},
+}
+_DIGITS_MAX: Final = 38
+_PLACES_MAX: Final = 17
 _FRACTION: Final = re.compile(r"-?\d{0,19}\.\d{1,18}")
 # A time with an offset or a word behind it, a date that does not start with its year, and digits beyond microseconds.
 _UNUSUAL_TIME: Final = re.compile(
     r"\d{4}-\d+-\d+[ T]\d+:[\d:.]+ ?(?!Z$)[A-Za-z+-][\w:+-]*|\d\d?[/.-]\d\d?[/.-]\d+( .*)?"
-    r"|[\d T:-]+:\d\d\.\d{7,}Z?"
+    r"|[\d T:-]+:\d\d\.\d{7,}Z?|-?\d*\.\d+ *(us|ms|microsec|millisec|sec)[a-z]*"
 )
 _PLAIN_TIME: Final = re.compile(r"\d{4}-\d+-\d+([ T][\d:]+(\.\d{1,6})?Z?)?")
+_PLAIN_FLOAT: Final = re.compile(r"[^eE]{0,38}")
 _HEXADECIMAL: Final = re.compile(r"\\x(?:[0-9a-fA-F]{2})*")
 # Numbers with units, and then perhaps a time of day. PostgreSQL has more forms, some of which DuckDB misreads.
 _INTERVAL: Final = re.compile(
@@ -40,13 +52,36 @@ def translate_type(target: Node) -> Node:
     return target | {"type_name": name, "schema": "", "qualified_name": {"path": [name]}, "is_jsonb": is_jsonb}
 
 
-def translate_number(constant: Node, builder: Builder) -> Node:
-    """Return ``1e3`` as a decimal, if it has one of a moderate size."""
-    text = constant["literal"].get("text", "")
-    if constant["literal"]["kind"] != "NUMERIC" or "e" not in text.lower() or abs(Decimal(text).adjusted()) > 17:
+def has_exponent(node: Node) -> bool:
+    literal = node.get("literal", {})
+    return literal.get("kind") == "NUMERIC" and "e" in literal["text"].lower()
+
+
+def is_large_literal(node: Node) -> bool:
+    """Return True for a number such as ``1e20``, which leaves a decimal no room for the places of a quotient."""
+    return has_exponent(node) and Decimal(node["literal"]["text"]).copy_abs() >= 10 ** (_DIGITS_MAX - PLACES[0])
+
+
+def whole_digits_max(tree: Node) -> int:
+    """Return how many digits a literal can have. With more, DuckDB would round the fractions in a list of values."""
+    numbers = [node["text"] for node in nodes(tree) if node.get("kind") == "NUMERIC"]
+    return _DIGITS_MAX + min([0, *(int(Decimal(text).as_tuple().exponent) for text in numbers)])
+
+
+def translate_number(constant: Node, builder: Builder, digits_max: int) -> Node:
+    """Return ``1e3`` as a decimal, if one holds it."""
+    if not has_exponent(constant):
         return constant
-    digits = format(Decimal(text), "f")
-    return builder.parser.expression(digits if "." in digits else f"{digits}::DECIMAL({len(digits)}, 0)")
+    text = constant["literal"]["text"]
+    number = Decimal(text) or Decimal(0)
+    if number and float(number) in (0, math.inf, -math.inf):
+        raise PostgresError(SqlState.NUMERIC_VALUE_OUT_OF_RANGE, f"{text} is out of range for type double precision")
+    is_large = is_large_literal(constant)
+    if number.adjusted() < -_PLACES_MAX or (is_large and number.adjusted() >= digits_max):
+        return constant
+    digits = format(number, "f")
+    exact = builder.parser.expression(digits if "." in digits else f"{digits}::DECIMAL({len(digits.lstrip('-'))}, 0)")
+    return builder.call("_large_literal", constant, exact) if is_large else exact
 
 
 def translate_cast(cast: Node, builder: Builder) -> Node:
@@ -74,11 +109,13 @@ def translate_cast(cast: Node, builder: Builder) -> Node:
         return cast | {"child": text}
     if target.get("is_jsonb"):
         return builder.call("_jsonb", builder.call("_document", child))
-    if (text := string_literal(child)) is not None:
-        return cast | {"child": _input(text, name, builder)}
+    text = string_literal(child)
     if name == "list" and isinstance(value := builder.value(child), str) and value.startswith("{"):
-        return cast | {"child": _input(value, name, builder)}
-    return cast | {"child": _source(child, name, builder)}
+        text = value
+    source = _source(child, name, builder) if text is None else _input(text, name, builder)
+    if name == "list" and (element := _INPUTS.get(target["children"][0]["type_name"].lower())):
+        source = builder.call(f"_each_for_{element}", source)
+    return cast | {"child": source}
 
 
 def _is_text(node: Node) -> bool:
@@ -117,7 +154,10 @@ def _input(text: str, type_name: str, builder: Builder) -> Node:
     if type_name == "interval":
         if not _INTERVAL.fullmatch(text):
             raise unsupported(f"the form of the interval '{text}'", "Write it as in '1 year 2 days 03:00:00'.")
-        return builder.string(text.replace("+", ""))
+        plain = builder.string(text.replace("+", ""))
+        return _source(plain, type_name, builder) if "." in text else plain
+    if _INPUTS.get(type_name) in ("double", "real") and _PLAIN_FLOAT.fullmatch(text):
+        return builder.string(text)
     if type_name in _LOCAL_TIMES + _INSTANTS and _PLAIN_TIME.fullmatch(text):
         return builder.string(text)
     return _source(builder.string(text), type_name, builder)
@@ -126,10 +166,12 @@ def _input(text: str, type_name: str, builder: Builder) -> Node:
 def _source(child: Node, type_name: str, builder: Builder) -> Node:
     """Return the operand of a cast, converted or checked where DuckDB's cast would give another value."""
     is_number = child["class"] == "CONSTANT" and child["literal"]["kind"] != "STRING"
-    if is_number:
+    if is_number and not has_exponent(child):
         return child
     if type_name in _INTEGERS and not str(constant_text(child)).isdecimal():
         return builder.call("_for_integer", child)
+    if _INPUTS.get(type_name) in ("double", "real", "interval"):
+        return builder.convert(f"_for_{_INPUTS[type_name]}", child)
     if type_name in ("bytea", "time", "timestamp") or (type_name == "json" and not is_constant(child)):
         return builder.call(f"_for_{type_name}", child)
     if type_name in _DECIMALS:

@@ -55,6 +55,7 @@ _KINDS: Final = {
     "tuple": r"TUPLE\(.*\)",
     "with_times": r"(STRUCT|TUPLE)\(.*(TIMESTAMP|INTERVAL|BLOB).*\)",
     "arrays": r".*\[\d*\]\[\d*\]",
+    "texts": r"VARCHAR\[\]",
     "array": r".*\[\d*\]",
     "date": "DATE",
     "time": "TIME",
@@ -128,6 +129,11 @@ def _needed_by(text: str) -> list[str]:
 @cache
 def _with_callees(macro: str) -> list[str]:
     return [*_needed_by(_statements()[macro].partition("(")[2]), macro]
+
+
+def calls(text: str, name: str) -> bool:
+    """Return True if translated text names the macro of a definition."""
+    return re.search(rf"\b{_macro_name(name)}\b", text) is not None
 
 
 def is_defined(name: str, argument_count: int) -> bool:

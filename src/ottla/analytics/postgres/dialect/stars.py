@@ -2,20 +2,19 @@
 
 from collections import Counter
 from collections.abc import Callable, Container, Iterator
-from functools import partial
 from itertools import count, pairwise
 from typing import Final, NamedTuple
 
 from ottla.analytics.database import identifier
-from ottla.analytics.postgres.dialect.names import has_star, item_name, table_name
+from ottla.analytics.postgres.dialect.names import item_name, table_name
 from ottla.analytics.postgres.errors import unsupported
-from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, paths, transform, with_arguments
+from ottla.analytics.postgres.statements.trees import Node, Parser, paths, transform
 from ottla.analytics.postgres.values.types import Field
 
 # Of two types in a row, the later is their common type.
 _WIDER_TYPES: Final = (("int2", "int4", "int8", "numeric", "float4", "float8"), ("date", "timestamp", "timestamptz"))
 
-_FieldsOf = Callable[[Node, Node], list[Field]]
+_FieldsOf = Callable[[Node], list[Field]]
 
 
 class _Column(NamedTuple):
@@ -61,18 +60,18 @@ def uses_shared_columns(node: Node) -> bool:
     shared = {name.lower() for join in joins for name in join.get("using_columns", ())}
     if shared and any(map(_is_plain_star, node["select_list"])):
         return True
-    owners = (owner for path in _references(node, shared) for owner, _ in _scopes(path))
+    owners = (owner for path in _references(node, shared) for owner, _ in scopes(path))
     return any(map(_is_natural, joins)) or (bool(shared) and any(owner is node for owner in owners))
 
 
 def with_join_columns(select: Node, parser: Parser, fields_of: _FieldsOf) -> Node:
     """Give shared columns the common type of their sides, and list the columns of a star if that is necessary.
 
-    ``fields_of`` describes one of the tables of a SELECT. Return the same node if nothing changes.
+    ``fields_of`` describes a table that is not a join. Return the same node if nothing changes.
     """
     # GROUP BY finds a name, but no position.
     is_grouped = bool(select["group_expressions"])
-    columns = _columns(select["from_table"], partial(fields_of, select), count(1), is_grouped=is_grouped)
+    columns = _columns(select["from_table"], fields_of, count(1), is_grouped=is_grouped)
     counts = Counter(column.name.lower() for column in columns)
     names = {column.name.lower() for column in columns if column.needs_cast}
     if not names and not has_unknown_order(select):
@@ -85,30 +84,7 @@ def with_join_columns(select: Node, parser: Parser, fields_of: _FieldsOf) -> Nod
     return _expanded(_with_casts(select, names, parser, fields_of), ", ".join(items), parser)
 
 
-def outline(node: Node, parser: Parser) -> Node:
-    """Return a part of a query with the same names of columns, but without references to an outer query."""
-    null = parser.expression("NULL")
-    match node:
-        case {"type": "SELECT_NODE", "select_list": items}:
-            items = [item if has_star(item) else null | {"alias": item_name(item)} for item in items]
-            return (
-                parser.query("SELECT 1")
-                | {"select_list": items}
-                | {key: node[key] for key in ("from_table", "cte_map")}
-            )
-        case {"type": "JOIN", "condition": dict()}:
-            return node | {"condition": null}
-        case {"type": "EXPRESSION_LIST", "values": [row, *_]}:
-            return node | {"values": [[null] * len(row)]}
-        case {"type": "TABLE_FUNCTION", "function": call}:
-            argument = parser.expression("[NULL]") if call["function_name"].lower() == "unnest" else null
-            return node | {"function": with_arguments(call, [argument for _ in arguments_of(call)])}
-    return node
-
-
-def _columns(
-    table: Node, fields_of: Callable[[Node], list[Field]], positions: Iterator[int], *, is_grouped: bool
-) -> list[_Column]:
+def _columns(table: Node, fields_of: _FieldsOf, positions: Iterator[int], *, is_grouped: bool) -> list[_Column]:
     if table["type"] != "JOIN":
         qualifier = table_name(table)
         columns = []
@@ -140,16 +116,16 @@ def _with_casts(select: Node, names: Container[str], parser: Parser, fields_of: 
     select = transform(select, lambda node: node)  # The references are replaced in this copy.
     described: dict[int, dict[str, _Column]] = {}
 
-    def columns_of(owner: Node, table: Node) -> dict[str, _Column]:
+    def columns_of(table: Node) -> dict[str, _Column]:
         if id(table) not in described:
-            columns = _columns(table, partial(fields_of, owner), count(1), is_grouped=False)
+            columns = _columns(table, fields_of, count(1), is_grouped=False)
             described[id(table)] = {column.name.lower(): column for column in columns}
         return described[id(table)]
 
     casts = []
     for path in _references(select, names):
         reference = path[0]
-        column = next(filter(None, (columns_of(*scope).get(_name(reference)) for scope in _scopes(path))), None)
+        column = next(filter(None, (columns_of(table).get(_name(reference)) for _, table in scopes(path))), None)
         if column is not None and column.needs_cast:
             casts.append((reference, _cast(path, column, parser)))
     for reference, cast in casts:
@@ -187,7 +163,7 @@ def _keys(node: Node) -> Iterator[Node]:
         yield from modifier.get("distinct_on_targets", ())
 
 
-def _scopes(path: tuple[Node, ...]) -> Iterator[tuple[Node, Node]]:
+def scopes(path: tuple[Node, ...]) -> Iterator[tuple[Node, Node]]:
     """Yield the tables in which a column is looked up, from the inside out. Each comes after its SELECT."""
     for depth, (child, node) in enumerate(pairwise(path), 1):
         match node:

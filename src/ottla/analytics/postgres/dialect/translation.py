@@ -14,13 +14,16 @@ from ottla.analytics.postgres.dialect.builder import (
 )
 from ottla.analytics.postgres.dialect.calls import translate_call
 from ottla.analytics.postgres.dialect.casts import (
+    is_large_literal,
     translate_cast,
     translate_number,
     translate_type,
+    whole_digits_max,
     with_comparable_json,
     with_compared_literals,
     with_typed_literals,
 )
+from ottla.analytics.postgres.dialect.guards import with_guards
 from ottla.analytics.postgres.dialect.jsonb import (
     is_jsonb,
     may_group_by_jsonb,
@@ -67,6 +70,7 @@ def translate(
 
     def restructured(node: Node) -> Node:
         node = with_compared_fields(with_jsonb_argument(_prepared(node), builder), parser)
+        node = with_guards(node, parser)
         if arrays is not None:
             node = _with_one_dimension(node, builder, arrays)
         node = with_star_columns(node, parser, renames_values=renames_values)
@@ -74,7 +78,9 @@ def translate(
         return with_jsonb_operands(node, builder, keeps_casts=groups_jsonb) if has_jsonb else node
 
     tree = transform(with_element_references(tree, builder), restructured)
-    return transform(tree, _Translation(builder, has_wide_decimals=not names.isdisjoint(_WIDE_DECIMALS)).node)
+    has_wide_decimals = not names.isdisjoint(_WIDE_DECIMALS) or any(map(is_large_literal, nodes(tree)))
+    translation = _Translation(builder, has_wide_decimals=has_wide_decimals, digits_max=whole_digits_max(tree))
+    return transform(tree, translation.node)
 
 
 def _name(node: Node) -> str:
@@ -149,7 +155,8 @@ def _prepared(node: Node) -> Node:
 
 
 class _Translation:
-    def __init__(self, builder: Builder, *, has_wide_decimals: bool) -> None:
+    def __init__(self, builder: Builder, *, has_wide_decimals: bool, digits_max: int) -> None:
+        self._digits_max = digits_max
         self._builder = builder
         self._has_wide_decimals = has_wide_decimals
 
@@ -169,7 +176,7 @@ class _Translation:
         builder = self._builder
         match node:
             case {"class": "CONSTANT"}:
-                return translate_number(node, builder)
+                return translate_number(node, builder, self._digits_max)
             case {"class": "CAST"}:
                 return translate_cast(node, builder)
             case {"class": "WINDOW"}:

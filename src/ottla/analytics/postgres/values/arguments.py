@@ -22,10 +22,17 @@ _EXAMPLES: Final = {
     **dict.fromkeys(("time", "interval"), "01:00:00"),
     "uuid": str(UUID(int=0)),
 }
+# DuckDB's own cast would cut digits beyond microseconds, apply an offset to a local time, or ignore a float's range.
+_NEEDS_TRANSLATION: Final = {
+    **dict.fromkeys(("time", "timestamptz"), re.compile(r"\.\d{7}")),
+    **dict.fromkeys(("float4", "float8"), re.compile(r"[eE][+-]?\d\d|\d{38}")),
+    "timestamp": re.compile(r"\.\d{7}|:[\d.]+ ?[+-]"),
+    "interval": re.compile(r"\."),
+}
 
 
 class Argument(Struct, frozen=True):
-    """The value of a parameter, and the DuckDB type to cast it to."""
+    """The value of a parameter, and the DuckDB type to cast it to. With ``VARCHAR::TIME``, it is cast as text is."""
 
     value: str | list[str | None] | None
     type_name: str
@@ -42,7 +49,11 @@ def decode_argument(data: bytes | None, pg_type: PgType, *, binary: bool) -> Arg
     except (ValueError, ArithmeticError, struct.error) as error:
         state = SqlState.INVALID_BINARY_REPRESENTATION if binary else SqlState.INVALID_TEXT_REPRESENTATION
         raise PostgresError(state, f"invalid parameter of type {pg_type.sql_name}: {error}") from None
-    return Argument(texts, f"{type_name}[]") if pg_type.element else Argument(texts[0], type_name)
+    pattern = None if binary else _NEEDS_TRANSLATION.get(scalar.name)
+    casts = ["VARCHAR", type_name] if pattern and any(map(pattern.search, filter(None, texts))) else [type_name]
+    if pg_type.element:
+        return Argument(texts, "::".join(f"{name}[]" for name in casts))
+    return Argument(texts[0], "::".join(casts))
 
 
 def example_argument(pg_type: PgType) -> Argument:

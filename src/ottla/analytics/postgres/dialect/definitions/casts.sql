@@ -23,6 +23,14 @@ FUNCTION _for_decimal(x) AS x;
 FUNCTION _for_integer(x text) AS
     if(regexp_matches(x, '^[\s+-]*\d*[.eE]'), pg._fail('invalid input syntax for type integer: "' || x || '"'), x);
 FUNCTION _for_integer(x) AS x;
+-- DuckDB would round a number beyond the range to zero or to an infinity.
+FUNCTION _for_double(x text) AS pg._in_range(x, TRY_CAST(x AS DOUBLE));
+FUNCTION _for_double(x) AS x;
+FUNCTION _for_real(x text|float) AS pg._in_range(x, TRY_CAST(x AS FLOAT));
+FUNCTION _for_real(x) AS x;
+FUNCTION _in_range(x, rounded) AS if(
+    (rounded = 0 OR isinf(rounded)) AND regexp_matches(x::VARCHAR, '^[^eE]*[1-9]'), pg._fail('value out of range: ' || x), x
+);
 FUNCTION _for_bytea(x text) AS if(starts_with(x, '\x'), unhex(x[3:]), if(contains(x, '\'), x::BLOB, encode(x)));
 FUNCTION _for_bytea(x) AS x;
 -- Other values would be padded, and compared without their trailing spaces.
@@ -58,6 +66,32 @@ FUNCTION _with_microseconds(moment, written) AS invoke(lambda _moment, _fraction
     _moment + INTERVAL 1 MICROSECOND,
     _moment
 ), moment, regexp_extract(written, '\.\d{7,}'));
+FUNCTION _for_interval(x text) AS if(contains(x, '.'), array_to_string(list_transform(
+    regexp_extract_all(lower(x), '[+-]?(?:\d+:[\d:.]+|[\d.]+ *[a-z]*)|(?s).'), lambda _field: pg._rounded_field(_field)
+), ''), x);
+FUNCTION _for_interval(x) AS x;
+-- In a time of day, a half of a microsecond rounds to even. With a unit, it rounds towards zero.
+FUNCTION _rounded_field(field) AS invoke(lambda _sign, _whole, _fraction, _unit: CASE
+    WHEN contains(field, ':') AND pg._with_microseconds(TIME '00:00', field) > TIME '00:00' THEN _sign || '1 us ' || field
+    WHEN contains(field, ':') OR _fraction = '' OR _unit IS NULL THEN field
+    ELSE _sign || (_whole::BIGINT * _unit + ceil(_fraction::DOUBLE * _unit - 0.5)::BIGINT) || ' us '
+END, regexp_extract(field, '^-'), '0' || regexp_extract(field, '\d*\.')[:-2], regexp_extract(field, '\.\d+'), CASE
+    WHEN regexp_matches(field, '\d *(us|usecs?|(u|micro)seconds?)$') THEN 1
+    WHEN regexp_matches(field, '\d *(ms|msecs?|m(illi)?seconds?)$') THEN 1000
+    WHEN regexp_matches(field, '\d *(s|secs?|seconds?)?$') THEN 1000000
+END);
+FUNCTION _each_for_double(x texts) AS list_transform(x, lambda _item: pg._for_double(_item));
+FUNCTION _each_for_double(x) AS x;
+FUNCTION _each_for_real(x texts) AS list_transform(x, lambda _item: pg._for_real(_item));
+FUNCTION _each_for_real(x) AS x;
+FUNCTION _each_for_time(x texts) AS list_transform(x, lambda _item: pg._for_time(_item));
+FUNCTION _each_for_time(x) AS x;
+FUNCTION _each_for_timestamp(x texts) AS list_transform(x, lambda _item: pg._for_timestamp(_item));
+FUNCTION _each_for_timestamp(x) AS x;
+FUNCTION _each_for_timestamptz(x texts) AS list_transform(x, lambda _item: pg._for_timestamptz(_item));
+FUNCTION _each_for_timestamptz(x) AS x;
+FUNCTION _each_for_interval(x texts) AS list_transform(x, lambda _item: pg._for_interval(_item));
+FUNCTION _each_for_interval(x) AS x;
 
 -- A literal with the type of another operand.
 FUNCTION _number_like(other real, string, number) AS number::FLOAT;
@@ -66,6 +100,7 @@ FUNCTION _number_like(other, string, number) AS cast_to_type(string, other);
 FUNCTION _time_like(other date|timestamp, string) AS cast_to_type(pg._for_timestamp(string), other);
 FUNCTION _time_like(other timestamptz, string) AS pg._for_timestamptz(string);
 FUNCTION _time_like(other time, string) AS pg._for_time(string);
+FUNCTION _time_like(other interval, string) AS pg._for_interval(string)::INTERVAL;
 FUNCTION _time_like(other, string) AS cast_to_type(string, other);
 FUNCTION _bytes_like(other bytea, string) AS pg._for_bytea(string);
 FUNCTION _bytes_like(other, string) AS cast_to_type(string, other);
