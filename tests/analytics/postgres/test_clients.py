@@ -115,7 +115,8 @@ async def test_a_prepared_statement_notices_new_columns(served, ottla_bootstrap,
 
 async def test_asyncpg_gets_the_described_numeric_if_the_query_needs_doubles(served):
     async with asyncpg.create_pool(served.url, min_size=1, max_size=1) as pool:
-        row = await pool.fetchrow("SELECT var_pop(x), ln(0.0), sqrt(-1.0) FROM (VALUES (0), (200000000000)) t(x)")
+        columns = "var_pop(x), -power(2.0, 'Infinity'), power(2.0, 'NaN')"
+        row = await pool.fetchrow(f"SELECT {columns} FROM (VALUES (0), (200000000000)) t(x)")
     assert [f"{value:f}" for value in row] == [str(10**22), "-Infinity", "NaN"]
 
 
