@@ -21,6 +21,7 @@ from ottla.formats.registry_client import RegisteredSchema, RegistryClient
 from ottla.formats.schema_files import schema_text
 from ottla.formats.serializer import Declared, SchemaSerializer, SerializerOptions
 from ottla.formats.values.avro_decoding import avro_decoder
+from ottla.formats.values.avro_expansion import with_bounded_expansion
 from ottla.formats.values.avro_layout import fastavro_schema
 from ottla.formats.values.avro_numbers import is_temporal_type
 from ottla.formats.values.avro_record_names import RecordNames, has_record_union, record_names
@@ -63,7 +64,7 @@ def avro_reader(
     if is_bare_bytes(declared):
         return bytes
     named = named_records(schema, declared, versions) if name_records else None
-    return avro_decoder(fastavro_schema(declared), named=named, clamp=True)
+    return with_bounded_expansion(declared, avro_decoder(fastavro_schema(declared), named=named, clamp=True))
 
 
 def named_records(
@@ -98,7 +99,9 @@ def is_one_value(schema: RegisteredSchema, data: bytes) -> bool:
 @lru_cache(maxsize=64)
 def _whole_decoder(text: str, references: tuple[str, ...]) -> Callable[[bytes], Any]:
     declared = parse_avro(text, list(references), check_names=False)
-    return bytes if is_bare_bytes(declared) else avro_decoder(fastavro_schema(declared), whole=True, clamp=True)
+    if is_bare_bytes(declared):
+        return bytes
+    return with_bounded_expansion(declared, avro_decoder(fastavro_schema(declared), whole=True, clamp=True))
 
 
 def declared_avro(

@@ -13,12 +13,11 @@ from fastavro.io.binary_decoder import BinaryDecoder
 
 from ottla.formats.avro_schema import AvroSchema, is_bare_bytes
 from ottla.formats.avro_text import SPELLED_NUMBER
+from ottla.formats.values.avro_expansion import with_bounded_expansion
 from ottla.formats.values.avro_numbers import is_decimal_type
 from ottla.formats.values.avro_unions import branch_name
 from ottla.formats.values.json_output import to_json
 
-EMPTY_ITEMS_MAX: Final = 100_000
-"""Of one value. Nulls and empty records take no bytes, so a few bytes can announce any number of them."""
 _SCALARS: Final[Mapping[str, Callable[[Any], Any]]] = {
     "null": BinaryDecoder.read_null,
     "boolean": BinaryDecoder.read_boolean,
@@ -30,15 +29,16 @@ _SCALARS: Final[Mapping[str, Callable[[Any], Any]]] = {
 }
 
 
-def to_avro_json(schema: AvroSchema, payload: bytes) -> bytes:
-    """Return a payload as JSON. Raises an exception of any kind for bytes that do not match the schema."""
-    return to_json(payload.decode("latin-1") if is_bare_bytes(schema) else _Reader(payload).read(schema))
+def avro_json_reader(schema: AvroSchema) -> Callable[[bytes], bytes]:
+    """Return what makes JSON of a payload. That raises an exception of any kind for bytes that do not match."""
+    if is_bare_bytes(schema):
+        return lambda payload: to_json(payload.decode("latin-1"))
+    return with_bounded_expansion(schema, lambda payload: to_json(_Reader(payload).read(schema)))
 
 
 class _Reader:
     def __init__(self, payload: bytes) -> None:
         self._decoder: Any = BinaryDecoder(BytesIO(payload))  # type: ignore[no-untyped-call]
-        self._items_left = len(payload) + EMPTY_ITEMS_MAX
 
     def read(self, schema: AvroSchema) -> Any:
         decoder = self._decoder
@@ -71,9 +71,6 @@ class _Reader:
         while count := self._decoder.read_long():
             if count < 0:
                 self._decoder.read_long()  # The size of the block in bytes.
-            self._items_left -= abs(count)
-            if self._items_left < 0:
-                raise ValueError("the value announces more items than it can hold")
             yield from range(abs(count))
 
 

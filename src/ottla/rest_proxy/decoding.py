@@ -136,8 +136,8 @@ def _key_without_schema(embedded: Format, data: bytes) -> Raw:
 
 def _json_reader(schema: RegisteredSchema, message: Message) -> Callable[[bytes], bytes]:
     if schema.type == "AVRO":
-        from ottla.formats.avro_json import to_avro_json  # noqa: PLC0415 - only where it is used
+        from ottla.formats.avro_json import avro_json_reader  # noqa: PLC0415 - only where it is used
         from ottla.formats.avro_schema import parse_avro  # noqa: PLC0415
 
-        return partial(to_avro_json, parse_avro(schema.text, list(schema.references.values()), check_names=False))
+        return avro_json_reader(parse_avro(schema.text, list(schema.references.values()), check_names=False))
     return json_text_reader(schema, message)

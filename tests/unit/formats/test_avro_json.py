@@ -5,7 +5,7 @@ from typing import Any
 
 import pytest
 
-from ottla.formats.avro_json import to_avro_json
+from ottla.formats.avro_json import avro_json_reader
 from ottla.formats.avro_schema import parse_avro
 from ottla.formats.texts import declared_for_json
 
@@ -38,7 +38,7 @@ FIXED_DECIMAL = DECIMAL | {"type": "fixed", "name": "D", "size": 5}
 def test_both_directions(schema: Any, value: Any, payload: bytes) -> None:
     text = json.dumps(schema)
     assert declared_for_json("AVRO", text, {}, None, standard_avro=True).encode(value) == payload
-    assert json.loads(to_avro_json(parse_avro(text), payload)) == value
+    assert json.loads(avro_json_reader(parse_avro(text))(payload)) == value
 
 
 @pytest.mark.parametrize("text", ["12.34", "-1234", "+.125", "0E-10"])
@@ -49,12 +49,12 @@ def test_a_number_in_a_string_is_not_taken_for_the_bytes_of_a_decimal(schema: An
 
 
 def test_a_block_with_its_size_is_read() -> None:
-    assert to_avro_json(parse_avro('{"type": "array", "items": "int"}'), b"\x01\x02\x06\0") == b"[3]"
+    assert avro_json_reader(parse_avro('{"type": "array", "items": "int"}'))(b"\x01\x02\x06\0") == b"[3]"
 
 
 @pytest.mark.parametrize(
     ("schema", "payload"), [({"type": "array", "items": "null"}, b"\xfe\xff\xff\xff\x7f\0"), (SUIT, b"\x01")]
 )
 def test_impossible_counts_and_indexes_are_refused(schema: Any, payload: bytes) -> None:
-    with pytest.raises(ValueError, match=r"more items|not the index"):
-        to_avro_json(parse_avro(json.dumps(schema)), payload)
+    with pytest.raises(ValueError, match=r"expands to more than|not the index"):
+        avro_json_reader(parse_avro(json.dumps(schema)))(payload)

@@ -80,6 +80,7 @@ def _avro_writer(schema: RegisteredSchema, versions: Callable[[], Sequence[Regis
     from ottla.formats.avro_schema import all_types, is_bare_bytes, parse_avro
     from ottla.formats.types.avro import from_avro
     from ottla.formats.values.avro_decoding import avro_decoder
+    from ottla.formats.values.avro_expansion import with_bounded_expansion
     from ottla.formats.values.avro_layout import fastavro_schema
 
     root = parse_avro(schema.text, list(schema.references.values()), check_names=False)
@@ -97,7 +98,7 @@ def _avro_writer(schema: RegisteredSchema, versions: Callable[[], Sequence[Regis
     return Writer(
         type=data_type,
         format="Avro",
-        parse=unchanged if is_bare_bytes(root) else parse,
+        parse=unchanged if is_bare_bytes(root) else with_bounded_expansion(root, parse),
         conversions=(_avro_reader(data_type), semantic_reader(data_type)),
         record=root.name,
         former_records=root.aliases,

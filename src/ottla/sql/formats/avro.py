@@ -15,6 +15,7 @@ from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType
 from ottla.formats.types.registered import declare_avro, schema_type
 from ottla.formats.values.avro_decoding import avro_decoder
+from ottla.formats.values.avro_expansion import with_bounded_expansion
 from ottla.formats.values.avro_layout import fastavro_schema
 from ottla.sql.formats.coercion import TAG, Branch, Microseconds
 from ottla.sql.formats.foreign_schemas import ForeignSchema, rewritten, with_union_structs
@@ -35,7 +36,7 @@ def decoder(schema: RegisteredSchema, message: tuple[int, ...]) -> Convert:
     fastavro.read.LOGICAL_READERS[f"record-{_BRANCH}"] = lambda record, *_: Branch(tuple(record), *record.values())
     fastavro.read.LOGICAL_READERS[f"long-{_MICROSECONDS}"] = lambda number, *_: Microseconds(number)
     declared = parse_avro(schema.text, list(schema.references.values()), check_names=False)
-    read = avro_decoder(fastavro_schema(declared, _for_reading))
+    read = with_bounded_expansion(declared, avro_decoder(fastavro_schema(declared, _for_reading)))
     if _is_untagged_union(declared):
         read = _with_tag(read)
 

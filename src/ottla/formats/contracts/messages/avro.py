@@ -15,6 +15,7 @@ from ottla.formats.contracts.messages.model import (
 from ottla.formats.contracts.selection import inline_tags
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.values.avro_decoding import avro_decoder
+from ottla.formats.values.avro_expansion import with_bounded_expansion
 from ottla.formats.values.avro_layout import fastavro_schema
 from ottla.formats.values.avro_numbers import clamp_open_end, is_decimal_type
 from ottla.formats.values.decimals import from_unscaled_bytes
@@ -33,7 +34,8 @@ class AvroMessages:
     def __init__(self, schema: RegisteredSchema, *, exact_decimals: bool) -> None:
         self.pool = new_pool({})
         self._schema = parse_avro(schema.text, list(schema.references.values()), check_names=False)
-        self._decode = avro_decoder(fastavro_schema(self._schema, _with_branch_indexes))
+        decode = avro_decoder(fastavro_schema(self._schema, _with_branch_indexes))
+        self._decode = with_bounded_expansion(self._schema, decode)
         self._decimal = decimal_maker(self.pool) if exact_decimals else float
 
     def read(self, payload: bytes, fields: list[Field] | None) -> Any:

@@ -1,0 +1,114 @@
+"""Bounds what the bytes of an Avro value expand to.
+
+Nulls and empty records take no bytes, and the names of fields and symbols are only in the schema. So with some schemas
+a few bytes decode into gigabytes. Only the values of those schemas are measured before they are decoded. A size is
+about that of the value as JSON or as objects: ``_VALUE_SIZE`` for each part, and the length of its names.
+"""
+
+from collections.abc import Callable
+from functools import cache
+from io import BytesIO
+from typing import Any, Final, NamedTuple, TypeVar
+
+from fastavro.io.binary_decoder import BinaryDecoder
+
+from ottla.formats.avro_schema import AvroSchema, all_types
+
+T = TypeVar("T")
+
+SIZE_ALLOWED: Final = 4 * 1024 * 1024
+"""Of any value."""
+SIZE_PER_BYTE: Final = 128
+"""What each byte of its payload allows in addition."""
+_VALUE_SIZE: Final = 16
+_BYTES_MIN: Final = {"null": 0, "float": 4, "double": 8}
+
+
+class _Cost(NamedTuple):
+    """Of a type without the contents of its unions, arrays and maps, which are costs of their own."""
+
+    size: int
+    bytes_min: int
+
+
+def with_bounded_expansion(schema: AvroSchema, decode: Callable[[bytes], T]) -> Callable[[bytes], T]:
+    """Return ``decode``, or a function that first raises ``ValueError`` for a payload that expands too much."""
+    if not _may_expand(schema):
+        return decode
+
+    def decode_bounded(payload: bytes) -> T:
+        _Meter(payload).skip(schema)
+        return decode(payload)
+
+    return decode_bounded
+
+
+def _may_expand(schema: AvroSchema) -> bool:
+    @cache
+    def cost_of(part: AvroSchema) -> _Cost:
+        if part.kind not in ("record", "error"):
+            return _Cost(_own_size(part), part.size if part.kind == "fixed" else _BYTES_MIN.get(part.kind, 1))
+        costs = [cost_of(field.schema) for field in part.fields]
+        return _Cost(_own_size(part) + sum(cost.size for cost in costs), sum(cost.bytes_min for cost in costs))
+
+    def is_dense(part: AvroSchema, container: AvroSchema) -> bool:
+        size, bytes_min = cost_of(part)
+        # The index of a branch and the key of an entry take a byte.
+        return size > SIZE_PER_BYTE * (bytes_min if container.kind == "array" else bytes_min + 1)
+
+    try:
+        return cost_of(schema).size > SIZE_ALLOWED or any(
+            is_dense(part, container)
+            for container in all_types(schema)
+            for part in (container.branches if container.items is None else [container.items])
+        )
+    except RecursionError:  # A record that has itself as a field, or a very long chain of them.
+        return True
+
+
+def _own_size(schema: AvroSchema) -> int:
+    """In JSON, the value of a union may stand behind the name of its type."""
+    choices = schema.symbols or [branch.name for branch in schema.branches]
+    return _VALUE_SIZE + sum(len(field.name) for field in schema.fields) + max(map(len, choices), default=0)
+
+
+class _Meter:
+    """Raises whatever malformed bytes lead to, as the decoders do."""
+
+    def __init__(self, payload: bytes) -> None:
+        self._decoder: Any = BinaryDecoder(BytesIO(payload))  # type: ignore[no-untyped-call]
+        self._own_size = cache(_own_size)
+        self._size = 0
+        self._size_max = SIZE_ALLOWED + SIZE_PER_BYTE * len(payload)
+
+    def skip(self, schema: AvroSchema) -> None:
+        self._size += self._own_size(schema)
+        self._require_room(0)
+        match schema.kind:
+            case "record" | "error":
+                for field in schema.fields:
+                    self.skip(field.schema)
+            case "union":
+                self.skip(schema.branches[self._decoder.read_long()])
+            case "array" | "map":
+                self._skip_blocks(schema)
+            case "int" | "long" | "enum":
+                self._decoder.read_long()
+            case "string" | "bytes":
+                self._decoder.read_bytes()
+            case kind:
+                self._decoder.read_fixed(schema.size if kind == "fixed" else _BYTES_MIN.get(kind, 1))
+
+    def _skip_blocks(self, schema: AvroSchema) -> None:
+        while count := self._decoder.read_long():
+            if count < 0:
+                self._decoder.read_long()  # The size of the block in bytes.
+            self._require_room(abs(count) * self._own_size(schema.inner))
+            for _ in range(abs(count)):
+                if schema.kind == "map":
+                    self._decoder.read_bytes()
+                self.skip(schema.inner)
+
+    def _require_room(self, size: int) -> None:
+        if self._size + size > self._size_max:
+            raise ValueError(f"the value expands to more than {self._size_max} bytes")
