@@ -4,9 +4,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 
 
-def preferred(accept: str, offered: Sequence[str]) -> str | None:
-    """Return the media type with the highest weight, of several the first; None if the header allows none."""
+def preferred(accept: str, offered: Sequence[str], *, in_order_of_header: bool = False) -> str | None:
+    """Return the media type with the highest weight, of several the first; None if the header allows none.
+
+    With ``in_order_of_header``, the types that the header names come first, in its order.
+    """
     weights = dict(_weighted(entry) for entry in accept.lower().split(",") if entry.strip()) or {"*/*": 1.0}
+    if in_order_of_header:
+        offered = [*(name for name in weights if name in offered), *offered]
 
     def weight(media_type: str) -> float:
         ranges = (media_type, f"{media_type.partition('/')[0]}/*", "*/*", "*")

@@ -65,7 +65,7 @@ async def insert_rows(engine: Engine, request: Request) -> Response:
         raise HttpError(400, f'the first line must be {{"target": "NAME"}}: {error}', BAD_REQUEST) from None
     except (SqlError, KafkaError) as error:
         raise HttpError(400, str(error), BAD_REQUEST) from None
-    media_type = accepted_type(request.headers, (DELIMITED, JSON)) or DELIMITED
+    media_type = accepted_type(request.headers, DELIMITED, [JSON])
     return _Acknowledgments(engine, caller, inserter, lines, media_type)
 
 

@@ -25,6 +25,7 @@ from ottla.formats.java.numbers import double_text
 from ottla.formats.types.conversion import Convert, each_item, nullable
 from ottla.formats.types.model import DataType
 from ottla.runtime.slicing import time_sliced
+from ottla.services.negotiation import preferred
 from ottla.sql.formats.layout import Layout
 from ottla.sql.formats.registered import declaration, unregistered_protobuf
 from ottla.sql.functions.java_text import date_text, text_of, time_text, timestamp_text
@@ -111,14 +112,13 @@ class Form(Struct, frozen=True):
         return self.before + message + (b"]\n" if self.is_array else b"\n")
 
 
-def accepted_type(headers: Mapping[str, str], offered: Collection[str]) -> str | None:
-    """Return the first media type of the Accept header that is offered."""
-    wanted = (entry.partition(";")[0].strip() for entry in headers.get("accept", "").split(","))
-    return next((media_type for media_type in wanted if media_type in offered), None)
+def accepted_type(headers: Mapping[str, str], default: str, others: Collection[str]) -> str:
+    """Return the media type that the Accept header prefers. The default also serves a header that allows none."""
+    return preferred(headers.get("accept", ""), [default, *others], in_order_of_header=True) or default
 
 
 def form_of(headers: Mapping[str, str], default: str) -> Form:
-    return FORMS[accepted_type(headers, FORMS) or default]
+    return FORMS[accepted_type(headers, default, FORMS)]
 
 
 class RowsResponse(StreamingResponse):

@@ -14,7 +14,7 @@ from ottla.sql.execution.processing_log import Losses
 from ottla.sql.plan.relation import Column
 from ottla.sql.rest import queries
 from ottla.sql.rest.api import sql_application
-from ottla.sql.rest.result_encoding import DELIMITED, JSON, PROTOBUF, STREAMED
+from ottla.sql.rest.result_encoding import DELIMITED, JSON, PROTOBUF, STREAMED, form_of
 from ottla.sql.scripts.requests import Request
 from ottla.sql.types import INTEGER
 
@@ -73,6 +73,21 @@ async def test_an_empty_line_never_separates_a_comma_from_its_row(accept: str, u
     body = b"".join(await chunks_of(url, f"{PUSH};", accept))
     assert [line for line in body.splitlines() if line in (b"", b",")] == [b""] * empty_lines
     assert len(json.loads(body)) == 4
+
+
+@pytest.mark.parametrize(
+    ("accept", "expected"),
+    [
+        ("", DELIMITED),
+        ("text/html", DELIMITED),
+        (f"*/*, {JSON}", JSON),
+        (f"{STREAMED}, {JSON}, {DELIMITED}", STREAMED),
+        (f"{STREAMED};q=0.5, {JSON.upper()}", JSON),
+        (f"{JSON};q=0", DELIMITED),
+    ],
+)
+def test_the_accept_header_chooses_by_weight_and_then_by_order(accept: str, expected: str) -> None:
+    assert form_of({"accept": accept}, DELIMITED).media_type == expected
 
 
 @pytest.mark.parametrize(
