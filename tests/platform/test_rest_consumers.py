@@ -8,6 +8,7 @@ from base64 import b64decode, b64encode
 from collections.abc import Callable, Iterator
 from random import Random
 from typing import Any
+from urllib.parse import quote
 
 import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient
@@ -106,7 +107,7 @@ def offsets(records: list[Any]) -> list[int]:
     return [record["offset"] for record in records]
 
 
-def at(topic: str, offset: int, **more: str) -> dict[str, Any]:
+def at(topic: str, offset: int, **more: Any) -> dict[str, Any]:
     return {"offsets": [{"topic": topic, "partition": 0, "offset": offset, **more}]}
 
 
@@ -162,6 +163,10 @@ def test_mistakes_have_the_codes_of_the_api(rest: Reader, new_topic: NewTopic) -
     assert instance.ask("POST", "/assignments", partitions(topic, 1)).code == 40402
     assert instance.ask("POST", "/assignments", partitions(f"{topic}-no", 0)).code == 40401
     assert instance.ask("POST", "/positions", at(topic, 0)).code == 40903
+    refusal = instance.ask("POST", "/offsets", {"offsets": at(topic, 0)["offsets"] + at(f"{topic}-no", 0)["offsets"]})
+    assert (refusal.code, refusal.body["message"]) == (40401, f"topic '{topic}-no' does not exist")
+    assert instance.ask("POST", "/offsets", at(topic, 0, partition=1)).code == 40402
+    assert instance.committed(topic, 0) == {}
     assert instance.ask("POST", "/subscription", {"topics": [topic], "topic_pattern": ".*"}).code == 40903
     assert instance.ask("POST", "/subscription", {"topic_pattern": "("}).status == 422
     instance.assign(topic, 0)
@@ -177,6 +182,7 @@ def test_a_pattern_finds_later_topics(rest: Reader, new_topic: NewTopic, admin: 
     group = names.unique("pattern")
     instance = rest.instance(group)
     assert instance.ask("POST", "/subscription", {"topic_pattern": f"{group}-(a+)+b"}).status == 204
+    assert instance.ask("GET", f"/topics/{new_topic()}").code == 40901
     for topic in (f"{group}-{'a' * 100}", f"{group}-ab"):
         admin.create_topic(topic, partitions=1)
         write(cluster.bootstrap, topic, b"v")
@@ -238,6 +244,20 @@ def test_a_key_in_another_format_is_detected(
     assert [record["key"] for record in instance.records(3)] == ["ann", {"id": 1}, "7"]
     refusal = instance.ask("GET", "/records?timeout=30000")
     assert (refusal.code, refusal.body["message"][:7]) == (42203, "the key")
+
+
+@pytest.mark.parametrize("embedded", ["json", "avro"])
+def test_number_keys_that_begin_like_a_schema_id(
+    rest: Reader, registry: Service, new_topic: NewTopic, cluster: Any, embedded: str
+) -> None:
+    topic = new_topic()
+    _, registered = registry.ask(f"/subjects/{topic}-value/versions", {"schema": '"int"'})
+    numbers = [int(registered["id"]) << 24, 1_767_225_600_000, 2**56 - 1]
+    with Producer(cluster.bootstrap) as producer:
+        for number in numbers:
+            producer.send(topic, None, key=number.to_bytes(8), partition=0)
+    records = rest.instance(topic, {"format": embedded}).assign(topic, 0).records(3)
+    assert [record["key"] for record in records] == list(map(str, numbers))
 
 
 def test_a_response_is_bounded_as_json_too(rest: Reader, registry: Service, new_topic: NewTopic, cluster: Any) -> None:
@@ -385,4 +405,26 @@ def test_history_by_key(rest: Reader, new_topic: NewTopic, cluster: Any, cluster
     write(cluster.bootstrap, topic, b"misplaced", key=key)
     assert rest.ask("GET", path).status == 409
     assert rest.ask("GET", f"{path}&partition=0").ok["expected_offset"] == 0
+    assert rest.ask("GET", f"{path}&partition=2").code == 40402
     assert "ottla.key.index" in rest.ask("GET", f"/topics/{new_topic()}/history?key=k").body["message"]
+
+
+def test_history_finds_a_key_that_was_posted_with_a_schema(
+    rest: Reader, registry: Service, new_topic: NewTopic, cluster_kind: str
+) -> None:
+    if cluster_kind != "ottla":
+        pytest.skip("only Ottla has a key index")
+    topic = new_topic(config={"ottla.key.index": "true"})
+    path = f"/topics/{topic}/history"
+    _, registered = registry.ask(f"/subjects/{topic}-key/versions", {"schema": '"int"'})
+    assert curl(f"{rest.url}/topics/{topic}?key=7", "-d", "v").status == 200
+    as_stored = f"{path}?format=binary&key={quote(bytes(1) + int(registered['id']).to_bytes(4))}%0E"
+    page = rest.ask("GET", f"{path}?key=7").ok
+    assert [record["key"] for record in page["records"]] == [7]
+    assert (page["expected_offset"], page["may_be_incomplete"]) == (0, False)
+    assert rest.ask("GET", as_stored).ok == page
+    assert rest.ask("GET", f"{path}?key=seven").code == 42203
+
+    registry.ask(f"/subjects/{topic}-key/versions", {"schema": '"long"'})
+    wait_until(lambda: rest.ask("GET", f"{path}?key=7").ok["may_be_incomplete"], seconds=60, what="the new version")
+    assert rest.ask("GET", as_stored).ok == page

@@ -181,6 +181,7 @@ def test_a_plain_body_is_written_with_the_schemas_of_its_topic(proxy: Proxy) -> 
     assert "422 42203" in curl(url, "-d", "text").error
     for suffix in ("x", "%FF"):
         assert "422 42203 the key" in curl(url + suffix, "-d", '{"amount": 1}').error
+    assert "422 42203 the key is null" in curl(url.replace("=7", "=null"), "-d", '{"amount": 1}').error
     ((key, value),) = proxy.records(topic)
     assert key == b"\0" + key_id.to_bytes(4) + b"\x0e"
     assert (value or b"")[:5] == b"\0" + value_id.to_bytes(4)

@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 from time import monotonic
-from typing import Any, Final
+from typing import Any, Final, Literal
 from urllib.parse import quote
 from weakref import WeakValueDictionary
 
@@ -30,6 +30,8 @@ SCHEMA_VALUE_BYTES_MAX: Final = 2 * 1024 * 1024
 FRESH_SECONDS: Final = 1.0
 """How long the registry is not asked again for a subject, whose latest version and rules can change."""
 ENCODERS_MAX: Final = 256
+
+Access = Literal["Read", "Write"]
 
 
 def null() -> Raw:
@@ -57,6 +59,8 @@ class SchemaChoice(Struct, frozen=True, kw_only=True):
     version: int | None = None
     standard_avro: bool = True
     """Whether Avro is in its own JSON encoding, or as `ottla produce` reads it."""
+    access: Access = "Write"
+    """What the request needs on the topic."""
 
     @property
     def only_reads_own_subject(self) -> bool:
@@ -126,10 +130,10 @@ class SchemaEncoders:
             if error.retriable:
                 return error
             if error.status == 403 and choice.only_reads_own_subject:
-                # The registry names Describe. Write implies it, and the next attempt would need that.
+                # The registry names Describe. Read and Write imply it, and the next attempt would need that.
                 raise Code.NOT_AUTHORIZED.error(
-                    f"not authorized: the user needs Write on Topic:{choice.topic}, and access to its schemas, which "
-                    "Ottla's registry grants with it"
+                    f"not authorized: the user needs {choice.access} on Topic:{choice.topic}, and access to its "
+                    "schemas, which Ottla's registry grants with it"
                 ) from None
             raise
         return encoder

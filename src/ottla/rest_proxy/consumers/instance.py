@@ -75,6 +75,10 @@ class ConsumerInstance(RebalanceListener):
 
     # What it reads
 
+    @property
+    def has_pattern(self) -> bool:
+        return self._pattern is not None
+
     async def subscribe(self, topics: Collection[str]) -> None:
         async with self._lock:
             self._require_no_assignment()

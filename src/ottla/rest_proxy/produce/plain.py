@@ -6,7 +6,6 @@ the query says where the key and the headers come from.
 """
 
 import re
-from contextlib import suppress
 from functools import lru_cache
 from typing import Any, Final, Literal
 
@@ -16,11 +15,10 @@ from starlette.datastructures import Headers
 from starlette.responses import Response
 
 from ottla.client import ProducerRecord
-from ottla.formats.framing import Part
 from ottla.formats.registry_client import topic_subject
-from ottla.rest_proxy.clients import Clients
-from ottla.rest_proxy.encoding import NULL, STRING, Encoder, SchemaChoice, is_string
+from ottla.rest_proxy.encoding import NULL, STRING, Encoder, is_string
 from ottla.rest_proxy.media_types import Format
+from ottla.rest_proxy.plain_keys import latest_encoder, schema_key
 from ottla.rest_proxy.produce.envelope import OBJECTS_MAX, Envelope
 from ottla.rest_proxy.produce.sending import encoded, headers_of, send
 from ottla.rest_proxy.routes.endpoint import Call
@@ -81,9 +79,9 @@ async def produce_plain(call: Call, topic: str, partition: int | None) -> Respon
     key_bytes = _field_key(key) if isinstance(key, Raw) else key
     if options.format != "binary":
         check_body(value, call.content_type, options)
-        if key is not None and (keys := await _latest(call.clients, topic, "key")) is not None:
-            key_bytes = _schema_key(keys, key)
-        if (values := await _latest(call.clients, topic, "value")) is not None:
+        if key is not None and (keys := await latest_encoder(call.clients, topic, "key")) is not None:
+            key_bytes = schema_key(keys, key)
+        if (values := await latest_encoder(call.clients, topic, "value")) is not None:
             value = _schema_value(values, value, topic)
     # Starlette reads the bytes of a header as Latin-1.
     copied = [(name, text.encode("latin-1")) for name in options.header_names for text in sent.getlist(name)]
@@ -167,21 +165,6 @@ def _field_decoder(name: str) -> "msgspec.json.Decoder[Any]":
 def _field_key(content: Raw) -> bytes | None:
     """Return the bytes that `ottla produce --key-field` writes: a string's text, and any other JSON as it is."""
     return encoded(STRING, content, "the key") if is_string(content) else bytes(content)
-
-
-async def _latest(clients: Clients, topic: str, part: Part) -> Encoder | None:
-    if not clients.has_registry:
-        return None
-    choice = SchemaChoice(topic=topic, subject=topic_subject(topic, part), standard_avro=False)
-    return await clients.encoders.find(choice)
-
-
-def _schema_key(encoder: Encoder, key: Raw | bytes) -> bytes | None:
-    """A key from the query or a header is a string if its schema takes one, and else JSON: ``?key=7``."""
-    if isinstance(key, bytes):
-        with suppress(HttpError, UnicodeDecodeError):
-            return encoded(encoder, Raw(msgspec.json.encode(key.decode())), "the key")
-    return encoded(encoder, Raw(key), "the key")
 
 
 def _schema_value(encoder: Encoder, body: bytes, topic: str) -> bytes:

@@ -1,6 +1,6 @@
 """``/consumers``: the consumer instances of the v2 API, and the one route with which clients of v1 read."""
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 from typing import Annotated, Any, Final, Literal
 from urllib.parse import quote
@@ -194,11 +194,8 @@ async def _unsubscribe(_: Call, instance: ConsumerInstance) -> None:
 
 async def _assign(call: Call, instance: ConsumerInstance) -> None:
     partitions = await _partitions(call)
-    names = {partition.topic for partition in partitions}
-    await _require_read(call, names)
-    found = await call.clients.admin.describe_topics(names)
-    if missing := partitions - {TopicPartition(known.name, number) for known in found for number in known.partitions}:
-        raise Code.PARTITION_NOT_FOUND.error(f"the partition {min(missing)} does not exist")
+    await _require_read(call, {partition.topic for partition in partitions})
+    await _require_existing(call, partitions)
     await instance.assign(partitions)
 
 
@@ -226,6 +223,8 @@ async def _records(call: Call, instance: ConsumerInstance) -> Delivery:
 
 async def _records_of_topic(call: Call, instance: ConsumerInstance) -> Delivery:
     name = call.topic
+    if instance.has_pattern:
+        raise Code.CONSUMER_ALREADY_SUBSCRIBED.error("the instance reads the topics of a pattern")
     if not instance.topics:
         await _require_read(call, [name])
         await call.clients.admin.describe_topics([name])
@@ -241,6 +240,7 @@ async def _commit(call: Call, instance: ConsumerInstance) -> list[GroupOffset]:
     if given is None:
         return [GroupOffset(*partition, offset) for partition, offset in sorted((await instance.commit_sent()).items())]
     offsets = {entry.key: OffsetAndMetadata(entry.offset + 1, entry.metadata or "") for entry in given}
+    await _require_existing(call, offsets.keys() - await instance.assignment())
     await instance.commit(offsets)
     return _listed(offsets.items())
 
@@ -266,6 +266,15 @@ async def _partitions(call: Call) -> set[TopicPartition]:
 
 async def _require_read(call: Call, names: Iterable[str]) -> None:
     await call.caller.require(Operation.READ, *map(topic, names))
+
+
+async def _require_existing(call: Call, partitions: Collection[TopicPartition]) -> None:
+    found = await call.clients.admin.find_topics(partition.topic for partition in partitions)
+    for partition in sorted(partitions):
+        if partition.topic not in found:
+            raise Code.TOPIC_NOT_FOUND.error(f"topic {partition.topic!r} does not exist")
+        if partition.partition not in found[partition.topic].partitions:
+            raise Code.PARTITION_NOT_FOUND.error(f"the partition {partition} does not exist")
 
 
 def _listed(offsets: Iterable[tuple[TopicPartition, OffsetAndMetadata | None]]) -> list[GroupOffset]:
