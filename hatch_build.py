@@ -18,7 +18,7 @@ import subprocess
 import sysconfig
 import tempfile
 from collections.abc import Collection
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -141,9 +141,14 @@ def remove_in_place(root: Path) -> None:
 
 def compile_modules(names: Collection[str], root: Path, directory: Path) -> dict[str, Path]:
     """Compile modules of the checkout at ``root`` into ``directory``. Raises ``CannotCompile``."""
+    built: dict[str, Future[Path]] = {}
     with ThreadPoolExecutor(os.cpu_count()) as compilers:
         # Cython translates one module at a time, while the C compilers work on the earlier ones.
-        built = {name: compilers.submit(_compile_c, name, _translate(name, root, directory)) for name in names}
+        for name in names:
+            # Without a compiler, translating the other modules would only delay the installation.
+            if any(extension.done() and extension.exception() for extension in built.values()):
+                break
+            built[name] = compilers.submit(_compile_c, name, _translate(name, root, directory))
     return {name: extension.result() for name, extension in built.items()}
 
 
