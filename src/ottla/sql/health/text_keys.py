@@ -52,7 +52,16 @@ async def _sampled_keys(name: str, cluster: Cluster, caller: Caller) -> set[byte
     if not await caller.may(Operation.READ, topic(name)):
         return set()
     try:
-        sample = await asyncio.wait_for(sample_topic(name, cluster, SAMPLE_SIZE), SECONDS_MAX)
+        async with asyncio.timeout(SECONDS_MAX):
+            if not await _has_records(name, cluster):
+                return set()
+            sample = await sample_topic(name, cluster, SAMPLE_SIZE)
     except (SqlError, KafkaError, TimeoutError):
         return set()
     return {bytes(data) for data, _ in sample["key"]}
+
+
+async def _has_records(name: str, cluster: Cluster) -> bool:
+    """Ask the server's admin client, which is connected already. A sample needs a new consumer."""
+    metadata = (await cluster.find_topics(name)).get(name)
+    return metadata is not None and any(start < end for start, end in (await cluster.admin.offsets(metadata)).values())
