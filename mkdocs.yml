@@ -74,6 +74,7 @@ nav:
       - Concepts: start/concepts.md
       - Tour: start/tour.md
       - Which tool to use: start/which-tool.md
+      - Build a shop: start/shop.md
   - Test:
       - Test with pytest: testing/pytest.md
       - Outages and failover: testing/outages.md
