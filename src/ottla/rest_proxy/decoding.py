@@ -55,6 +55,11 @@ class Decoder:
                 return checkers.read_record("key", data, headers)
             except ValueError:
                 return False
+            except RegistryClientError as error:
+                # A number may begin like the id of any schema, also of one that is hidden from the user.
+                if error.status != 403:
+                    raise
+                return False
 
         detected: Detected = await self._in_thread(partial(detect, "key", sample, matches))
         return detected
