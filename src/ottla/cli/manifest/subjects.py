@@ -34,7 +34,10 @@ class Subjects:
                 subjects[name] = Subject(versions=subject.versions, compatibility=own.pop("compatibility", None))
                 findings.warnings += _left_out(f"subject {name}", own)
         for context in self._registry.contexts():
-            findings.warnings += _left_out(f"context {context}", self._registry.own_settings(context))
+            try:
+                findings.warnings += _left_out(f"context {context}", self._registry.own_settings(context))
+            except RegistryFailure as error:  # They need an administrator, or Write on the registry's topic.
+                findings.warnings.append(f"any settings of context {context} are left out, and cannot be read: {error}")
         settings = {key: value for key, value in self._global.items() if value != schemas.REGISTRY_DEFAULTS.get(key)}
         kept = {
             key: value
