@@ -1,13 +1,15 @@
 """Bounds what the bytes of an Avro value expand to.
 
 Nulls and empty records take no bytes, and the names of fields and symbols are only in the schema. So with some schemas
-a few bytes decode into gigabytes. Only the values of those schemas are measured before they are decoded. A size is
-about that of the value as JSON or as objects: ``_VALUE_SIZE`` for each part, and the length of its names.
+a few bytes decode into gigabytes. A payload is measured before it is decoded only if its schema and its length allow
+that. A size is about that of the value as JSON or as objects: ``_VALUE_SIZE`` for each part, and the length of its
+names.
 """
 
 from collections.abc import Callable
 from functools import cache
 from io import BytesIO
+from math import inf
 from typing import Any, Final, NamedTuple, TypeVar
 
 from fastavro.io.binary_decoder import BinaryDecoder
@@ -33,17 +35,22 @@ class _Cost(NamedTuple):
 
 def with_bounded_expansion(schema: AvroSchema, decode: Callable[[bytes], T]) -> Callable[[bytes], T]:
     """Return ``decode``, or a function that first raises ``ValueError`` for a payload that expands too much."""
-    if not _may_expand(schema):
+    safe_length = _safe_length(schema)
+    if safe_length == inf:
         return decode
+    own_size = cache(_own_size)
 
     def decode_bounded(payload: bytes) -> T:
-        _Meter(payload).skip(schema)
+        if len(payload) >= safe_length:
+            _Meter(payload, own_size).skip(schema)
         return decode(payload)
 
     return decode_bounded
 
 
-def _may_expand(schema: AvroSchema) -> bool:
+def _safe_length(schema: AvroSchema) -> float:
+    """Return the length below which no payload needs to be measured."""
+
     @cache
     def cost_of(part: AvroSchema) -> _Cost:
         if part.kind not in ("record", "error"):
@@ -51,19 +58,26 @@ def _may_expand(schema: AvroSchema) -> bool:
         costs = [cost_of(field.schema) for field in part.fields]
         return _Cost(_own_size(part) + sum(cost.size for cost in costs), sum(cost.bytes_min for cost in costs))
 
-    def is_dense(part: AvroSchema, container: AvroSchema) -> bool:
+    def size_per_byte(part: AvroSchema, container: AvroSchema) -> float:
         size, bytes_min = cost_of(part)
-        # The index of a branch and the key of an entry take a byte.
-        return size > SIZE_PER_BYTE * (bytes_min if container.kind == "array" else bytes_min + 1)
+        if container.kind != "array":
+            bytes_min += 1  # The index of a branch, or the key of an entry.
+        return size / bytes_min if bytes_min else inf
 
     try:
-        return cost_of(schema).size > SIZE_ALLOWED or any(
-            is_dense(part, container)
+        room = SIZE_ALLOWED - cost_of(schema).size
+        ratios = [
+            size_per_byte(part, container)
             for container in all_types(schema)
             for part in (container.branches if container.items is None else [container.items])
-        )
+        ]
     except RecursionError:  # A record that has itself as a field, or a very long chain of them.
-        return True
+        return 0
+    if room < 0:
+        return 0
+    highest = max(ratios, default=0)
+    # The byte of an index counts for its branch, and again for the part that has the union.
+    return inf if highest <= SIZE_PER_BYTE else room / (2 * highest)
 
 
 def _own_size(schema: AvroSchema) -> int:
@@ -75,9 +89,9 @@ def _own_size(schema: AvroSchema) -> int:
 class _Meter:
     """Raises whatever malformed bytes lead to, as the decoders do."""
 
-    def __init__(self, payload: bytes) -> None:
+    def __init__(self, payload: bytes, own_size: Callable[[AvroSchema], int]) -> None:
         self._decoder: Any = BinaryDecoder(BytesIO(payload))  # type: ignore[no-untyped-call]
-        self._own_size = cache(_own_size)
+        self._own_size = own_size
         self._size = 0
         self._size_max = SIZE_ALLOWED + SIZE_PER_BYTE * len(payload)
 

@@ -81,6 +81,12 @@ def test_a_measured_value_within_the_limit_is_read() -> None:
     assert avro_reader(RegisteredSchema(1, "AVRO", json.dumps(schema)))(encoded(schema, value)) == value
 
 
+def test_a_payload_that_is_too_short_to_expand_is_not_measured() -> None:
+    schema = parse_avro(json.dumps(array(record("R", **{LONG_NAME: "int"}))))
+    cut_off = encoded("long", 5)
+    assert with_bounded_expansion(schema, bytes)(cut_off) == cut_off
+
+
 def test_the_values_of_a_usual_schema_are_not_measured() -> None:
     line = record("com.example.shop.OrderLine", product_description=["null", "string"], next=["null", "OrderLine"])
     assert with_bounded_expansion(parse_avro(json.dumps(record("Order", lines=array(line)))), bytes) is bytes
