@@ -147,3 +147,13 @@ def test_a_highly_compressed_batch_is_decoded_in_parts(ottla_bootstrap: str, mak
     assert rows == [(n, n, str(n) if n % 3 else None, 1_000_000, n % 2 == 1) for n in range(64)]
     # Decompression alone needs two copies.
     assert peak < 3 * batch_bytes
+
+
+@pytest.mark.usefixtures("engine")
+def test_a_batch_of_large_records_has_few_rows(ottla_bootstrap, make_ottla_topic, monkeypatch):
+    monkeypatch.setattr("ottla.analytics.result._BATCH_BYTES", 55_000)
+    topic = make_ottla_topic()
+    with Producer(ottla_bootstrap) as producer:
+        producer.send_many(topic, [b'{"text": "%s"}' % (b"x" * 10_000)] * 20)
+    with connect(ottla_bootstrap) as connection:
+        assert list(map(len, connection.sql(f"SELECT text FROM {topic}").batches())) == [5] * 4

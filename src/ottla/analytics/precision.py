@@ -39,14 +39,14 @@ class Precision:
             statement.checked_widenings = _widenings(statement)
         return signature
 
-    def submit(self, statement: Statement, form: Form, run: ExitStack) -> Output:
+    def submit(self, statement: Statement, form: Form, batch_rows: int, run: ExitStack) -> Output:
         """Start a statement. ``run`` must be closed after the output."""
         if statement.may_have_fractions:
             self._avoid_rounding(statement)
         if statement.reads_doubles and (table := _written_table(statement)):
             self._convert(table, statement, self._casts(statement))
         run.enter_context(self._presented(statement))
-        return self._engine.submit(statement.sql, statement.parameters, form)
+        return self._engine.submit(statement.sql, statement.parameters, form, batch_rows)
 
     def columns_with_doubles(self, statement: Statement, query: str) -> list[Column] | None:
         """Return the columns that a query of the statement has with doubles in its tables, if they can be known."""

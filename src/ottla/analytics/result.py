@@ -271,7 +271,7 @@ class Result:
     def _batches(self, *, lossless: bool) -> Iterator[pa.RecordBatch]:
         """Yield at least one batch, so that an empty result has a schema."""
         self._session.database.execute(f"SET arrow_lossless_conversion = {lossless}")
-        reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader(self._batch_rows()))
+        reader = self._session.outputs.enter_context(self._submit("stream").arrow_reader())
         names = [column.name for column in self.columns]
         is_renamed = self._statement.sql != self._statement.text
         is_empty = True
@@ -295,7 +295,7 @@ class Result:
     def _submit(self, form: Form) -> Output:
         if self._is_closed:
             raise AnalyticsError("the result is closed")
-        output = self._session.submit(self._statement, form)
+        output = self._session.submit(self._statement, form, self._batch_rows())
         self.columns = output.columns
         return output
 

@@ -21,7 +21,7 @@ from ottla.analytics.catalog import Catalog, OutdatedViewError
 from ottla.analytics.database import open_database
 from ottla.analytics.decoding import WiderColumnsError
 from ottla.analytics.engines import engine_for
-from ottla.analytics.engines.interface import Form, Output, Signature
+from ottla.analytics.engines.interface import BATCH_ROWS, Form, Output, Signature
 from ottla.analytics.errors import AnalyticsError, BadRecordError, CompactedError, LateColumnsError
 from ottla.analytics.precision import Precision
 from ottla.analytics.rewriting.fractions import without_conversions
@@ -123,12 +123,12 @@ class Session:
         signature = self.precision.bind(statement)
         return replace(signature, columns=statement.as_written(signature.columns))
 
-    def submit(self, statement: Statement, form: Form) -> Output:
+    def submit(self, statement: Statement, form: Form, batch_rows: int = BATCH_ROWS) -> Output:
         """Start a statement in DuckDB, from an action of ``run``. Its output is open until the run ends."""
         if statement.stored_rows is None:
-            output = self.precision.submit(statement, form, self.outputs)
+            output = self.precision.submit(statement, form, batch_rows, self.outputs)
         else:
-            output = self.engine.submit(f"FROM {statement.stored_rows.name}", None, form)
+            output = self.engine.submit(f"FROM {statement.stored_rows.name}", None, form, batch_rows)
         self.outputs.callback(output.close)
         output.columns = statement.as_written(output.columns)
         return output

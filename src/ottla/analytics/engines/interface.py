@@ -63,8 +63,8 @@ class Output(Protocol):
     def fetchmany(self, count: int) -> list[tuple[Any, ...]]:
         """Return the next rows, or none after the last."""
 
-    def arrow_reader(self, batch_rows: int = BATCH_ROWS) -> pa.RecordBatchReader:
-        """Stream the rows. DuckDB 2 limits the size of a batch itself, and may ignore ``batch_rows``."""
+    def arrow_reader(self) -> pa.RecordBatchReader:
+        """Stream the rows."""
 
     def store(self) -> Handle | None:
         """Run the statement to its end, and keep its rows if it has columns."""
@@ -91,5 +91,5 @@ class Engine(Protocol):
     def plan(self, text: str) -> str | None:
         """Return ``serialized_plan`` of a statement without parameters, or None if DuckDB has none for it."""
 
-    def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
-        """Start one statement."""
+    def submit(self, text: str, parameters: Parameters, form: Form, batch_rows: int = BATCH_ROWS) -> Output:
+        """Start one statement. A batch of its output has at most ``batch_rows``."""

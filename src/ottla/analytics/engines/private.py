@@ -68,8 +68,8 @@ class PrivateEngine:
         ]
         return plan_without_sources(self._database, text, views)
 
-    def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
-        result = _seam.submit(self._database, text, parameters, "stream" if form == "stream" else "rows", BATCH_ROWS)
+    def submit(self, text: str, parameters: Parameters, form: Form, batch_rows: int = BATCH_ROWS) -> Output:
+        result = _seam.submit(self._database, text, parameters, "stream" if form == "stream" else "rows", batch_rows)
         return _Output(self._database, result)
 
 
@@ -84,7 +84,7 @@ class _Output:
     def fetchmany(self, count: int) -> list[tuple[Any, ...]]:
         return self._result.fetchmany(count)
 
-    def arrow_reader(self, batch_rows: int = BATCH_ROWS) -> pa.RecordBatchReader:
+    def arrow_reader(self) -> pa.RecordBatchReader:
         return self._result.arrow_reader()
 
     def store(self) -> Handle | None:

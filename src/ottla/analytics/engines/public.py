@@ -110,7 +110,7 @@ class PublicEngine:
 
         return self._with_sources(text, serialize)
 
-    def submit(self, text: str, parameters: Parameters, form: Form) -> Output:
+    def submit(self, text: str, parameters: Parameters, form: Form, batch_rows: int = BATCH_ROWS) -> Output:
         if form == "stored":
             self._database.execute("SET arrow_lossless_conversion = true")
         parsed = self._database.extract_statements(text)[-1]
@@ -123,11 +123,11 @@ class PublicEngine:
 
         result = self._with_sources(text, start)
         if result is None:
-            return _Output(self, self._database, self._database, [])
+            return _Output(self, self._database, self._database, [], batch_rows)
         columns = [Column(name=name, type=kind) for name, kind, *_ in result.description or ()]
         if _is_status(columns, parsed):
             columns = []
-        return _Output(self, self._database, result, columns)
+        return _Output(self, self._database, result, columns, batch_rows)
 
     def _schemas(self) -> Iterator[tuple[str, pa.Schema]]:
         """Yield the name and the columns of each source that is attached."""
@@ -210,8 +210,10 @@ class _Output:
         database: duckdb.DuckDBPyConnection,
         result: duckdb.DuckDBPyConnection | duckdb.DuckDBPyRelation,
         columns: list[Column],
+        batch_rows: int,
     ) -> None:
         self.columns = columns
+        self._batch_rows = batch_rows
         self._engine = engine
         self._database = database
         self._result = result
@@ -219,8 +221,8 @@ class _Output:
     def fetchmany(self, count: int) -> list[tuple[Any, ...]]:
         return self._database.fetchmany(count)
 
-    def arrow_reader(self, batch_rows: int = BATCH_ROWS) -> pa.RecordBatchReader:
-        return self._result.to_arrow_reader(batch_rows)
+    def arrow_reader(self) -> pa.RecordBatchReader:
+        return self._result.to_arrow_reader(self._batch_rows)
 
     def store(self) -> Handle | None:
         if not self.columns:
