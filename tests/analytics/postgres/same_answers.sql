@@ -201,7 +201,10 @@ SELECT CASE WHEN x > 0 THEN ln(x) END, x > 0 AND ln(x) > 0, x <= 0 OR log(x) > 0
 SELECT sum(ln(x)) FILTER (WHERE x > 0), avg(4 / x) FILTER (WHERE x <> 0), array_agg(DISTINCT sqrt(x) ORDER BY sqrt(x)) FILTER (WHERE x >= 0), count(*) FILTER (WHERE x > 0 AND ln(x) > 0) FROM (VALUES (0), (-1), (4)) t(x)
 SELECT x > 0 AND ln(x) > 0, sum(ln(x)) FILTER (WHERE x > 0) OVER () FROM (VALUES (0), (4)) t(x) GROUP BY x, x > 0 AND ln(x) > 0 ORDER BY x
 SELECT count(*) FROM (SELECT ln(ratio) AS l FROM sales WHERE ratio > 0 AND small >= 0 AND sqrt(small) > 1) t WHERE l < 1
--- Large literals
+SELECT x > 0 AND ln(x) > 0 AND sqrt(ln(x)) > 1, x = 0 OR 4 / x IN (1, 2), NOT (x > 0 AND 1 < ln(x)), x > 0 AND ln(x) IS DISTINCT FROM NULL FROM (VALUES (0), (0.5), (4), (NULL)) t(x)
+SELECT y <> 0 AND x / y > 0 AND ln(x) > 0 FROM (VALUES (1, 0), (0, 1), (4, 2)) t(x, y)
+-- Large and small literals
+SELECT 1::float + 1e-20, (0 + 1e-20)::float, (1e-20 + 1e-20)::float, 1 + 1e-17 > 1
 SELECT 1e20, (1e20 + 1)::text, (1e37 - 1)::text, (-1.5e25)::text, 1e20 % 7, 100000000000000000001 = 1e20, (1e19 + 1)::text, 1e20::numeric::text, 1e23::float8 = '1e23', 1.2345678901234567e25::float8::text
 SELECT (1e30 * 1e30)::float, (1e20 / 3)::float, (1e100 * 10)::float, (1e100 + 1e100)::float, 1::float - 1e100, 0e400
 SELECT count(*), coalesce(avg(price), 1e30)::float, max(ratio * 1e30) FROM sales WHERE price / 3 < 1e30 AND big > -1e25

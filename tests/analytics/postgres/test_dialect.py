@@ -4,6 +4,7 @@ import json
 import math
 import re
 from decimal import Decimal
+from functools import partial, reduce
 from pathlib import Path
 from random import Random
 from unittest.mock import Mock
@@ -20,9 +21,10 @@ from harness.tables import each_row
 from ottla.analytics.engines.plans import serialized_plan
 from ottla.analytics.postgres import translator
 from ottla.analytics.postgres.dialect.functions import Macros
+from ottla.analytics.postgres.dialect.guards import with_guards
 from ottla.analytics.postgres.dialect.spelling import respell
 from ottla.analytics.postgres.statements.tokens import text_of, tokenize
-from ottla.analytics.postgres.statements.trees import Parser
+from ottla.analytics.postgres.statements.trees import Parser, find, transform
 from ottla.client.sync import Producer
 from ottla.formats import AvroSerializer
 
@@ -158,6 +160,7 @@ def compared(call, rows, client, real):
         *((f"{number} / 0", "22012", "by zero") for number in ("1", "1.5", "1::float", "INTERVAL '1 day'")),
         ("1.5 % 0", "22012", "by zero"),
         *((value, "22000", "38 digits") for value in ("1e100 + 1", "1 - 1e100", "1e100 % 7", "1e37 + 1 / 3.0")),
+        *((value, "22000", "17 places") for value in ("1 + 1e-20 > 1", "-1e-20 - 0.5")),
         ("'2.5'::int", "22000", "invalid input syntax"),
         ("'01/02/03'::date", "22000", "YYYY-MM-DD"),
         ("current_date > '01/02/03'", "22000", "YYYY-MM-DD"),
@@ -248,6 +251,22 @@ def test_a_parameter_is_rounded_and_checked(both, kind, text):
     state = psycopg.pq.DiagnosticField.SQLSTATE
     ours, theirs = (result.error_field(state) or result.get_value(0, 0) for result in results)
     assert ours == theirs
+
+
+@each_row("key", ["k / 10", "k % 100", "100000 / k"])
+def test_a_guarded_key_keeps_the_hash_join(client, key):
+    tables = "generate_series(0, 1000) a(k) JOIN generate_series(0, 1000) b(j)"
+    [(_, plan)] = client.execute(f"EXPLAIN SELECT count(*) FROM {tables} ON k > 0 AND {key} = j")
+    assert re.search("(?i)hash.join", plan), plan
+
+
+def test_guards_copy_neither_nested_conditions_nor_those_of_a_constant_divisor():
+    with duckdb.connect() as database:
+        parser = Parser(database)
+        nested = reduce(lambda inner, word: f"({inner} {word} 1 / x > 1)", ["AND", "OR"] * 3, "x > 0")
+        for condition, guards in ((nested, 1), ("x > 0 AND x / 2 > 1 AND x % 7 = 1 AND x < ln(9)", 0)):
+            tree = transform(parser.expression(condition), partial(with_guards, parser=parser))
+            assert len(find(tree, "CASE_EXPR")) == guards
 
 
 def test_errors_do_not_quote_the_translation(client):

@@ -7,7 +7,7 @@ from typing import Final
 
 from ottla.analytics.postgres.dialect import patterns, templates
 from ottla.analytics.postgres.dialect.builder import Builder, is_constant, is_unpacked, string_literal
-from ottla.analytics.postgres.dialect.casts import has_exponent, is_large_literal, translate_cast, with_typed_literals
+from ottla.analytics.postgres.dialect.casts import has_exponent, translate_cast, with_typed_literals
 from ottla.analytics.postgres.dialect.functions import calls, is_defined
 from ottla.analytics.postgres.dialect.spelling import CALL_PREFIX, QUANTIFIERS, SPELLINGS
 from ottla.analytics.postgres.errors import PostgresError, SqlState, unsupported
@@ -100,18 +100,19 @@ def _rounding(name: str, builder: Builder, arguments: list[Node]) -> Node | None
 
 
 def _sum_or_remainder(operator: str, builder: Builder, arguments: list[Node]) -> Node | None:
-    """Refuse ``1e100 + 1``, whose literal is a double."""
+    """Refuse ``1e100 + 1`` and ``1 + 1e-20``, whose literals are doubles."""
     template = "{} % {}" if operator == "%" else f'pg."{operator}"({{}}, {{}})'
     match arguments:
-        case [large, other] if _is_large(large):
-            return builder.apply(template.format("$0", "pg._beside_large_literal($1, $0)"), large, other)
-        case [other, large] if _is_large(large) and operator != "%":
-            return builder.apply(template.format("pg._beside_large_literal($1, $0)", "$0"), large, other)
+        case [literal, other] if _may_be_double_literal(literal):
+            return builder.apply(template.format("$0", "pg._beside_literal($1, $0)"), literal, other)
+        case [other, literal] if _may_be_double_literal(literal) and operator != "%":
+            return builder.apply(template.format("pg._beside_literal($1, $0)", "$0"), literal, other)
     return None
 
 
-def _is_large(node: Node) -> bool:
-    return is_large_literal(node) or calls(node.get("function_name", ""), "_large_literal")
+def _may_be_double_literal(node: Node) -> bool:
+    """A translated literal has an exponent only if it is too large or too small for a decimal."""
+    return has_exponent(node) or calls(node.get("function_name", ""), "_large_literal")
 
 
 def _is_same(name: str, arguments: list[Node]) -> bool:

@@ -6,13 +6,14 @@ DuckDB computes the arguments of an aggregate for all rows, and all terms of AND
 from typing import Final
 
 from ottla.analytics.postgres.dialect.names import has_star
-from ottla.analytics.postgres.dialect.rows import joined
 from ottla.analytics.postgres.statements.trees import Node, Parser, arguments_of, nodes, with_arguments
 
+_DIVISIONS: Final = ("/", "%")
 _PARTIAL_FUNCTIONS: Final = (
-    *("/", "%", "^", "pow", "power", "sqrt", "exp", "ln", "log", "log10"),
+    *("^", "pow", "power", "sqrt", "exp", "ln", "log", "log10"),
     *("acos", "acosh", "asin", "atanh", "cos", "cot", "sin", "tan"),
 )
+_RANDOM_FUNCTIONS: Final = ("random", "gen_random_uuid", "uuid", "uuidv4", "uuidv7")
 
 
 def with_guards(node: Node, parser: Parser) -> Node:
@@ -25,20 +26,33 @@ def with_guards(node: Node, parser: Parser) -> Node:
 
 
 def _conjunction(node: Node, parser: Parser) -> Node:
-    """Skip a term where the earlier terms about its columns have decided the result."""
-    operator, decisive = ("AND", "false") if node["type"] == "CONJUNCTION_AND" else ("OR", "true")
-    terms = list(node["children"])
-    for index, term in enumerate(node["children"]):
-        if not _may_fail(term):
-            continue
-        columns = _columns(term)
-        guards = [other for other in node["children"][:index] if columns & _columns(other) and _is_repeatable(other)]
-        if guards:
-            template = f"CASE WHEN $guard THEN {decisive} ELSE $term END"
-            guard = joined(operator, guards, parser)
-            decides = guard if operator == "OR" else parser.expression("NOT $guard", guard=guard)
-            terms[index] = parser.expression(template, guard=decides, term=term)
-    return node | {"children": terms}
+    """Make a term NULL where an earlier term about its columns has decided the result."""
+    decisive = "NOT $term" if node["type"] == "CONJUNCTION_AND" else "$term"
+    template = f"CASE WHEN {decisive} THEN NULL END"
+
+    def guarded(value: Node, earlier: list[Node]) -> Node:
+        if not _may_fail(value):
+            return value
+        if value["class"] == "COMPARISON":  # It must stay one, or a join would compare all pairs of rows.
+            return value | {side: guarded(value[side], earlier) for side in ("left", "right")}
+        cases = [parser.expression(template, term=term) for term in _guards_of(value, earlier)]
+        checks = [check for case in cases for check in case["case_checks"]]
+        return cases[0] | {"case_checks": checks, "else_expr": value} if cases else value
+
+    terms = node["children"]
+    return node | {"children": [guarded(term, terms[:index]) for index, term in enumerate(terms)]}
+
+
+def _guards_of(value: Node, earlier: list[Node]) -> list[Node]:
+    """Return the earlier terms about the columns of a value. One that may fail itself comes after its own guards."""
+    columns = _columns(value)
+    guards = []
+    for term in reversed(earlier):
+        if columns & _columns(term) and _is_repeatable(term) and not _may_have_guards(term):
+            guards.append(term)
+            if _may_fail(term):
+                columns |= _columns(term)
+    return guards[::-1]
 
 
 def _aggregate(call: Node, condition: Node, parser: Parser) -> Node:
@@ -55,8 +69,20 @@ def _aggregate(call: Node, condition: Node, parser: Parser) -> Node:
 
 
 def _may_fail(expression: Node) -> bool:
-    is_partial = any(node.get("function_name", "").lower() in _PARTIAL_FUNCTIONS for node in nodes(expression))
-    return is_partial and bool(_columns(expression)) and not has_star(expression)
+    """Return True if the expression can fail for some rows only. No CASE would skip a subquery."""
+    return any(map(_is_partial, nodes(expression, skip="subquery"))) and not has_star(expression)
+
+
+def _is_partial(node: Node) -> bool:
+    name = node.get("function_name", "").lower()
+    if name in _DIVISIONS:
+        return any(map(_columns, arguments_of(node)[1:]))
+    return name in _PARTIAL_FUNCTIONS and bool(_columns(node))
+
+
+def _may_have_guards(term: Node) -> bool:
+    """Copies of such a term would double the query with each level of nesting."""
+    return any(node.get("class") == "CONJUNCTION" and _may_fail(node) for node in nodes(term))
 
 
 def _columns(expression: Node) -> set[str]:
@@ -66,6 +92,6 @@ def _columns(expression: Node) -> set[str]:
 def _is_repeatable(condition: Node) -> bool:
     """Return False if a second evaluation could give another result, or would repeat a subquery."""
     return not any(
-        node.get("class") in ("SUBQUERY", "STAR") or node.get("function_name", "").lower() == "random"
+        node.get("class") in ("SUBQUERY", "STAR") or node.get("function_name", "").lower() in _RANDOM_FUNCTIONS
         for node in nodes(condition)
     )

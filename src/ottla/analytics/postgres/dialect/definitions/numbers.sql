@@ -132,10 +132,11 @@ FUNCTION _numeric_result(x) AS x;
 -- 1e20 and the like. `x` is the number as a double.
 FUNCTION _large_literal(x inexact, digits) AS digits;
 FUNCTION _large_literal(x, digits) AS x;
--- A sum or a remainder needs the last digits of such a literal, which its double lacks.
-FUNCTION _beside_large_literal(x exact, large float) AS
-    if(x != 0, pg._fail('the result would need more than 38 digits: cast an operand to float'), x);
-FUNCTION _beside_large_literal(x, large) AS x;
+-- A sum or a remainder of an exact number and a literal such as 1e100 or 1e-20 has more digits than a double.
+FUNCTION _beside_literal(x exact, literal float) AS if(
+    x != 0, pg._fail('the result would need more than 38 digits, or 17 places of a literal: cast an operand to float'), x
+);
+FUNCTION _beside_literal(x, literal) AS x;
 FUNCTION sin(x) AS pg._defined(sin(x::DOUBLE), x::DOUBLE);
 FUNCTION cos(x) AS pg._defined(cos(x::DOUBLE), x::DOUBLE);
 FUNCTION tan(x) AS pg._defined(tan(x::DOUBLE), x::DOUBLE);
