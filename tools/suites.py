@@ -204,7 +204,7 @@ READERS: Mapping[str, tuple[str, ...]] = {
     "bench/*": ("tests/interop/test_benches.py",),
     "web/*": ("tests/platform/console/*", "tests/platform/test_console*.py"),
     "Dockerfile": ("tests/cluster/test_chart.py", "tests/cluster/test_containers.py"),
-    "charts/*": ("tests/cluster/test_chart.py",),
+    "charts/*": ("tests/cluster/test_chart.py", "tests/unit/test_release_tag.py"),
     "container/*": ("tests/cluster/test_containers.py",),
     "tests/data/compose/*": ("tests/cluster/test_containers.py",),
     "compose.yaml": ("tests/cluster/test_containers.py",),

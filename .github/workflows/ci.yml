@@ -3,8 +3,9 @@ name: CI
 on:
   push:
     branches: [main]
-    tags: ["v*"]
   pull_request:
+  # release.yml runs these jobs for a tag, and publishes the artifacts `dist-*`.
+  workflow_call:
   schedule:
     - cron: "17 1 * * *"
   workflow_dispatch:
@@ -122,7 +123,7 @@ jobs:
       - uses: pypa/cibuildwheel@v4.4.0
       - uses: actions/upload-artifact@v5
         with:
-          name: wheels-${{ matrix.runner }}
+          name: dist-wheels-${{ matrix.runner }}
           path: wheelhouse/*.whl
           if-no-files-found: error
 
@@ -143,7 +144,7 @@ jobs:
       - run: pip install dist/*.whl && ottla --version
       - uses: actions/upload-artifact@v5
         with:
-          name: source-and-pure-wheel
+          name: dist-source-and-pure-wheel
           path: dist/
           if-no-files-found: error
 

@@ -1,6 +1,6 @@
 # docs/operate/kubernetes.md explains these values.
 
-# The image that you have built from the Dockerfile, with its tag. Required.
+# The image, with its tag. If it is empty here, build one from the Dockerfile.
 image: ""
 imagePullPolicy: IfNotPresent
 # Names of Secrets.

@@ -1,7 +1,7 @@
 {{/* Refuses values that contradict each other. values.schema.json checks each by itself. */}}
 {{- define "ottla.checkValues" -}}
 {{- if not .Values.image }}
-{{- fail "image is required: no image of Ottla is published, so build the Dockerfile and push it to your registry" }}
+{{- fail "image is required: build the Dockerfile and push it to your registry" }}
 {{- end }}
 {{- if and .Values.authentication.secretName (not .Values.tls.secretName) }}
 {{- fail "authentication.secretName needs tls.secretName: without TLS, passwords would cross the network in plain text" }}
