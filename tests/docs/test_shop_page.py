@@ -36,4 +36,4 @@ def test_the_shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             execute(DOCS / "start" / "shop.md", shop, addresses)
             assert server.value("SELECT slot_name FROM pg_replication_slots") == "debezium"
         finally:
-            end(run)
+            end(run, patience=120)  # It stops the programs that it has started.
