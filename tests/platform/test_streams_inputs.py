@@ -66,7 +66,7 @@ def test_a_join_is_exact_on_a_backlog_of_many_fetches(
     run(main())
 
 
-def test_read_committed_is_obeyed_without_exactly_once(cluster: Cluster, name: str) -> None:
+def test_aborted_input_is_skipped_also_without_exactly_once(cluster: Cluster, name: str) -> None:
     async def main() -> None:
         await create(cluster.bootstrap, {f"{name}-in": 1, f"{name}-out": 1})
         async with Producer(cluster.bootstrap, transactional_id=f"{name}-source") as source:
@@ -75,7 +75,7 @@ def test_read_committed_is_obeyed_without_exactly_once(cluster: Cluster, name: s
             await source.abort_transaction()
             async with source.transaction():
                 await source.send(f"{name}-in", b"committed")
-        app = App(name, cluster.bootstrap, config={"isolation.level": "read_committed"})
+        app = App(name, cluster.bootstrap)
         app.stream(f"{name}-in").to(f"{name}-out")
         async with running(app):
             assert await read_values(cluster.bootstrap, f"{name}-out", 1) == [b"committed"]

@@ -313,6 +313,8 @@ def _main_consumer(app: Program, arguments: Mapping[str, Any]) -> Mapping[str, A
     defaults = {
         "session_timeout_ms": SESSION_TIMEOUT_MS,
         "auto_offset_reset": "earliest",
+        # SQL queries and source connectors write in transactions, and repeat what they abort.
+        "isolation_level": "read_committed",
         "prefetch_bytes": PREFETCH_BYTES,
         "max_partition_fetch_bytes": PARTITION_FETCH_BYTES,
         "fetch_max_bytes": max(FETCH_BYTES, arguments.get("max_partition_fetch_bytes", 0)),
