@@ -189,6 +189,25 @@ def test_sql_warns_of_numbers_that_are_written_as_text(urls: Addresses) -> None:
     assert sql.rows("SELECT * FROM text_keys;") == [[1001, 1]]
 
 
+def test_sql_warns_of_columns_that_no_record_has(urls: Addresses) -> None:
+    sql = SqlClient(urls["sql"])
+
+    def declare(name: str, columns: str, topic: str) -> str:
+        (entity,) = sql.run(f"CREATE STREAM {name} ({columns}) WITH (KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON');")
+        return " ".join(warning["message"] for warning in entity["warnings"])
+
+    with Producer(urls["bootstrap"]) as producer:
+        producer.send("wrapped", b'{"schema": {"type": "struct"}, "payload": {"n": 1}}')
+        for value in (b"{}", b"no JSON", b'{"count": 1}'):
+            producer.send("counts", value)
+    assert "payload STRUCT" in declare("unwrapped", "n INT", "wrapped")
+    assert declare("wrapped", "payload STRUCT<n INT>", "wrapped") == ""
+    assert sql.rows("SELECT payload->n FROM wrapped;") == [[1]]
+    advised = declare("misnamed", "n INT", "counts").split("`")[1]
+    assert "COUNT" in json.dumps(sql.run(advised))
+    assert declare("partly", "n INT, `count` INT", "counts") == ""
+
+
 def test_a_query_replaces_windows_in_their_partitions(urls: Addresses) -> None:
     with analytics.connect(urls["bootstrap"], registry=urls["registry"]) as connection:
         update = "SELECT _key, _partition, c + 1 AS C FROM latest.PLAIN_HOURS"

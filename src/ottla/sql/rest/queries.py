@@ -28,8 +28,8 @@ from ottla.sql.execution.engine import Engine
 from ottla.sql.execution.printing import TopicPrinter
 from ottla.sql.execution.remote_queries import RemotePullQuery, RemotePushQuery
 from ottla.sql.formats.schema_access import schemas_for
+from ottla.sql.health.declarations import TEXT_KEYS, declaration_warnings
 from ottla.sql.health.losses import Incompleteness
-from ottla.sql.health.text_keys import text_key_warnings
 from ottla.sql.metastore.lineage import Lineage
 from ottla.sql.parser.ast import Select, all_sources
 from ottla.sql.parser.statement_ast import Print
@@ -171,7 +171,9 @@ class QueryRoutes:
         reads_table = any(source.kind == "TABLE" for source in query.plan.sources)
         header = form.header(query_id, query.columns, select.emit is None and reads_table)
         query.source_warnings += await self._source_warnings(query.plan, caller)
-        query.source_warnings += tuple(await text_key_warnings(query.plan.sources, self._engine.cluster, caller))
+        # NULLs show in the rows themselves, so they are not worth a sample.
+        misread = await declaration_warnings(query.plan.sources, self._engine.cluster, caller, [TEXT_KEYS])
+        query.source_warnings += tuple(misread)
         close = await self._open(
             TransientQuery(query_id, text, query.plan, properties, caller.user_key, query.quota), query
         )

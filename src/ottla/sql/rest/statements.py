@@ -18,8 +18,8 @@ from ottla.services.security.routes import caller_of
 from ottla.sql.errors import SqlError
 from ottla.sql.execution.authorization import visible_catalog
 from ottla.sql.execution.engine import Engine
+from ottla.sql.health.declarations import declaration_warnings, relations_read
 from ottla.sql.health.history import history_warnings
-from ottla.sql.health.text_keys import relations_read, text_key_warnings
 from ottla.sql.metastore.catalog import Catalog
 from ottla.sql.metastore.resolution import CommandStatement
 from ottla.sql.parser import statement_ast as nodes
@@ -135,7 +135,7 @@ class StatementRoutes:
                 warnings += accepted.warnings
                 visible = await visible_catalog(caller, engine.catalog)
                 warnings += await history_warnings(created, engine.catalog, engine.cluster.admin, visible.queries)
-                warnings += await text_key_warnings(relations_read(accepted.change), engine.cluster, caller)
+                warnings += await declaration_warnings(relations_read(accepted.change), engine.cluster, caller)
                 return status | {"warnings": [{"message": message} for message in warnings]}
             case _ if isinstance(statement, Listing):
                 return await self._listing(statement, parsed.text, session)
