@@ -1,0 +1,117 @@
+"""Reads the shop's results with other products' clients: librdkafka, fastavro and psycopg."""
+
+import io
+import json
+import time
+from collections import Counter, defaultdict
+from collections.abc import Iterator
+from typing import Any
+
+import confluent_kafka
+import fastavro
+import psycopg
+
+from harness.shop.application import Shop
+from harness.shop.journal import Journal, Row
+from harness.shop.oracle import Results, differences, expected_results, wallet_breaches
+
+PATIENCE_SECONDS = 300.0
+COLUMNS = {"products": ("sku", "category"), "orders": ("id", "customer", "sku", "cents", "status")}
+SCHEMA_ID_BYTES = 5
+
+
+def wait_for_results(shop: Shop, journal: Journal) -> Results:
+    """Wait until all results are those of the journal, which must no longer change. Return them."""
+    expected = expected_results(journal)
+    deadline = time.monotonic() + PATIENCE_SECONDS
+    while True:
+        wallets = read_wallets(shop)
+        assert not (breaches := list(wallet_breaches(journal, wallets))), "\n".join(breaches)
+        found = _read_results(shop, journal, wallets)
+        if not (wrong := list(differences(expected, found))):
+            return found
+        shop.check_alive()
+        assert time.monotonic() < deadline, "\n".join([*wrong, *shop.health.findings()])
+        time.sleep(2)
+
+
+def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -> Results:
+    revenue = "category, orders, cents FROM revenue"
+    if journal.is_query_changed:
+        revenue = "category, orders, cents, large FROM revenue_by_size"
+    cashback = defaultdict(list)
+    for customer, events in wallets.items():
+        for event in events:
+            if event["type"] == "Earned":
+                cashback[event["order_id"]].append((customer, event["cents"]))
+    return Results(
+        captured=read_captured(shop),
+        revenue={category: tuple(numbers) for category, *numbers in _select(shop, revenue)},
+        interest=dict(_select(shop, "category, clicks FROM interest")),
+        payments=dict(Counter(payment["order_id"] for payment in read_avro(shop, "shop.payments"))),
+        receipts=read_receipts(shop),
+        cashback=dict(cashback),
+    )
+
+
+def read_receipts(shop: Shop) -> dict[int, str]:
+    return {int(file.stem): file.read_text() for file in shop.outbox.glob("*.txt")}
+
+
+def read_wallets(shop: Shop) -> dict[str, list[Row]]:
+    wallets = defaultdict(list)
+    for key, value in read_topic(shop, "shop.wallets"):
+        wallets[key.decode()].append(json.loads(value))
+    return dict(wallets)
+
+
+def read_captured(shop: Shop) -> dict[tuple[str, Any], list[Row | None]]:
+    """Return the versions of each row, without those of the initial snapshot."""
+    captured = defaultdict(list)
+    for table, columns in COLUMNS.items():
+        for key, value in read_topic(shop, f"shop.public.{table}"):
+            if value is None or (event := json.loads(value)["payload"])["op"] == "r":
+                continue
+            row = event["after"] and {column: event["after"][column] for column in columns}
+            captured[table, json.loads(key)["payload"][columns[0]]].append(row)
+    return dict(captured)
+
+
+def read_avro(shop: Shop, topic: str) -> Iterator[Any]:
+    schemas = {}
+    for _, value in read_topic(shop, topic):
+        schema_id = int.from_bytes(value[1:SCHEMA_ID_BYTES])
+        if schema_id not in schemas:
+            _, body = shop.request("admin", shop.cluster.urls("registry")[0], f"/schemas/ids/{schema_id}")
+            schemas[schema_id] = fastavro.parse_schema(json.loads(json.loads(body)["schema"]))
+        yield fastavro.schemaless_reader(io.BytesIO(value[SCHEMA_ID_BYTES:]), schemas[schema_id], None)
+
+
+def read_topic(shop: Shop, topic: str) -> list[tuple[Any, Any]]:
+    """Return the keys and values of all committed records."""
+    settings = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True}
+    consumer = confluent_kafka.Consumer({**shop.cluster.admin.client, **settings, "fetch.wait.max.ms": 10})
+    try:
+        unfinished = set(consumer.list_topics(topic, PATIENCE_SECONDS).topics[topic].partitions)
+        start = confluent_kafka.OFFSET_BEGINNING
+        consumer.assign([confluent_kafka.TopicPartition(topic, number, start) for number in unfinished])
+        records = []
+        while unfinished:
+            message = consumer.poll(PATIENCE_SECONDS)
+            assert message is not None, f"{topic} cannot be read"
+            if (error := message.error()) is None:
+                records.append((message.key(), message.value()))
+            else:
+                assert error.code() == confluent_kafka.KafkaError._PARTITION_EOF, error
+                unfinished.discard(message.partition() or 0)
+        return records
+    finally:
+        consumer.close()
+
+
+def _select(shop: Shop, query: str) -> list[Any]:
+    with shop.database.connect("reports") as connection:
+        try:
+            return connection.execute(f"SELECT {query}".encode()).fetchall()
+        except psycopg.errors.UndefinedTable:
+            return []  # The sink creates it for the first row.

@@ -1,0 +1,118 @@
+"""One run: the shop opens, suffers one fault after another under traffic, and is compared with the journal."""
+
+import time
+from collections import defaultdict
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from random import Random
+
+from harness.processes import wait_until
+from harness.shop import resources
+from harness.shop.application import PERMISSIONS, Shop, new_shop
+from harness.shop.faults import REPEATABLE, SMALL_DISK_NODE, Fault, Faults
+from harness.shop.health import PATIENCE_SECONDS
+from harness.shop.journal import Journal
+from harness.shop.oracle import Results
+from harness.shop.restore import Moment, run_drill, take_moment, wait_for_backup
+from harness.shop.results import read_topic, wait_for_results
+from harness.shop.workload import Workload, fill_catalog
+from harness.small_disks import SmallDisk
+
+DISK_BYTES = 2**30
+SAMPLE_SECONDS = 10.0
+SAMPLES_MIN = 60
+"""A shorter time without faults says nothing about leaks."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class Settings:
+    seed: int
+    faults: Sequence[Fault]
+    """Each happens at least once."""
+    fault_seconds: float = 0
+    """Until then, those that can be are repeated."""
+    calm_seconds: float = 0
+    """The traffic after the last fault."""
+    service_nodes: Sequence[int] = (1, 2)
+    restores: bool = True
+
+
+def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str], None]) -> tuple[Journal, Results]:
+    """Return the journal and the results, which agree. Raises `AssertionError` or `TimeoutError` otherwise."""
+    random = Random(settings.seed)
+    with new_shop(home, postgres, voters=3, service_nodes=settings.service_nodes) as shop:
+        journal = fill_catalog(shop, random)
+        disk = SmallDisk(shop.cluster.data(SMALL_DISK_NODE), DISK_BYTES)
+        shop.cluster.start({SMALL_DISK_NODE: disk.launcher} if Faults.fill_disk in settings.faults else {})
+        say("the cluster runs")
+        _open(shop, journal)
+        say("the shop is open")
+
+        workload = Workload(shop, journal, random)
+        faults = Faults(shop=shop, workload=workload, journal=journal, disk=disk, random=random, say=say)
+        with workload.running():
+            moment = _inflict(faults, settings)
+            growth = _watch_resources(shop, workload, settings.calm_seconds, say)
+        say(f"{len(journal.changes)} changes, {len(journal.clicks)} clicks and {len(journal.purchases)} purchases")
+        results = wait_for_results(shop, journal)
+        shop.health.wait_until_clean()
+        say("the results are equal, and health is clean")
+        if settings.restores:
+            wait_for_backup(shop, moment)
+    if settings.restores:
+        run_drill(shop, journal, moment, postgres, random, say=say)
+        say("the restored results are equal, and health is clean")
+    assert not growth, "\n".join(growth)
+    return journal, results
+
+
+def _open(shop: Shop, journal: Journal) -> None:
+    shop.cluster.admin.run("apply", PERMISSIONS)
+    shop.apply()
+    for program in (*shop.workers, shop.backup):
+        program.start()
+
+    def has_snapshot() -> bool:
+        return len(read_topic(shop, "shop.public.products")) == len(journal.catalog)
+
+    # From then on, each change is an event of its own.
+    wait_until(has_snapshot, seconds=PATIENCE_SECONDS, what="the snapshot of the products", pause=0.5)
+
+
+def _inflict(faults: Faults, settings: Settings) -> Moment:
+    """Run the faults, each after the shop has recovered from the last. Return a moment in their middle."""
+    moments = []
+    for fault in _schedule(settings, faults.random):
+        time.sleep(faults.random.uniform(2, 6))
+        faults.say(fault.__name__)
+        fault(faults)
+        moments.append(take_moment(faults.shop, faults.journal))
+        faults.shop.health.wait_until_clean()
+        faults.workload.check()
+    return moments[len(moments) // 2]
+
+
+def _schedule(settings: Settings, random: Random) -> Iterator[Fault]:
+    deadline = time.monotonic() + settings.fault_seconds
+    yield from random.sample(settings.faults, len(settings.faults))
+    repeatable = [fault for fault in settings.faults if fault in REPEATABLE]
+    while repeatable and time.monotonic() < deadline:
+        yield random.choice(repeatable)
+
+
+def _watch_resources(shop: Shop, workload: Workload, seconds: float, say: Callable[[str], None]) -> list[str]:
+    """Let the traffic go on without faults. Return what does not level off."""
+    history = defaultdict(list)
+    for count in range(round(seconds / SAMPLE_SECONDS)):
+        time.sleep(SAMPLE_SECONDS)
+        shop.check_alive()
+        workload.check()
+        samples = resources.take_samples(shop)
+        for name, sample in samples.items():
+            history[name].append(sample)
+        if count % 12 == 0:
+            say(resources.describe(samples))
+    if seconds < SAMPLES_MIN * SAMPLE_SECONDS:
+        return []
+    return [breach for name, samples in history.items() for breach in resources.growth_breaches(name, samples)]
