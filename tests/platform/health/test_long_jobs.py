@@ -100,6 +100,23 @@ def health(ottla: Ottla, stalled_after: str) -> str:
     return ottla.run("cluster", "health", "--stalled-after", stalled_after, "-o", "json").stdout.decode()
 
 
+def test_jobs_that_wait_for_a_group_without_members_are_named_until_a_worker_runs(tmp_path: Path) -> None:
+    done: list[ShareRecord] = []
+    with KafkaBroker() as broker:
+        ottla = Ottla(broker.bootstrap_servers, tmp_path)
+        send(ottla.bootstrap, "jobs", 1)
+        with working(ottla.bootstrap, done.append):
+            until(lambda: len(done) == 1, "the first job")
+        with Producer(ottla.bootstrap) as producer:
+            producer.send("jobs", b"job", timestamp_ms=round(time.time() * 1000) - 3_600_000)
+        assert "share group workers" not in health(ottla, "2h")
+        finding = "share group workers: it has no members, although jobs wait from offset 1 of jobs-0 on"
+        until(lambda: finding in health(ottla, "30m"), "the finding")
+        with working(ottla.bootstrap, done.append):
+            until(lambda: len(done) == 2, "the second job")
+        assert "share group workers" not in health(ottla, "30m")
+
+
 def test_a_thread_that_hangs_past_its_time_limit_is_named(tmp_path: Path) -> None:
     released = threading.Event()
     calls = []

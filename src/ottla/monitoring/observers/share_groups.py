@@ -8,7 +8,7 @@ import asyncio
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.client._internal import ClusterSnapshot, GroupSnapshot, read_held_retries
+from ottla.client._internal import ClusterSnapshot, GroupSnapshot, read_held_retries, read_waiting_jobs
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
 from ottla.model.delays import Retry
@@ -29,19 +29,21 @@ Retries = Mapping[TopicPartition, Retry]
 
 
 async def observe(cluster: ObservedCluster) -> list[JobStatus]:
-    """Return all share groups. One without members is paused."""
+    """Return all share groups. One without members is paused, and its slowest job is the oldest that waits."""
     snapshot = cluster.snapshot
     groups = {name: group for name, group in snapshot.groups.items() if group.type == "share"}
     inactive = [name for name, group in groups.items() if group.members == 0]
     gaps = await known_gaps(cluster, KIND, groups, to_store=inactive)
     headers = await asyncio.gather(*(read_held_retries(cluster.admin, group) for group in groups.values()))
     retries = dict(zip(groups, headers, strict=True))
+    waits = await asyncio.gather(*(_wait_without_members(cluster, groups[name]) for name in inactive))
+    unattended = dict(zip(inactive, waits, strict=True))
     return [
         JobStatus(
             name=name,
             state="paused" if group.members == 0 else "running",
             stall=stall_of(group, retries[name], cluster.now_ms) if group.members else None,
-            slowest=next(iter(held_jobs(group, retries[name], cluster.now_ms)), None),
+            slowest=unattended.get(name) or next(iter(held_jobs(group, retries[name], cluster.now_ms)), None),
             warnings=tuple(sorted(set(group.dead_letter_errors.values()))),
             drops=drops_of(snapshot, name, gaps[name], cluster.now_ms),
         )
@@ -147,6 +149,16 @@ def drops_of(snapshot: ClusterSnapshot, name: str, gaps: Gaps, now_ms: int) -> D
     age_seconds = None if last_ms is None or deleted else max(0, now_ms - last_ms) / 1000
     last = given_up_text(group.losses) or _deleted_text(group.losses)
     return Drops(by_reason=by_reason, age_seconds=age_seconds, last=last, last_ms=last_ms, end_offset=end_offset)
+
+
+async def _wait_without_members(cluster: ObservedCluster, group: GroupSnapshot) -> Stall | None:
+    """Return the age of the oldest job. Brokers time only the waits of groups that have members."""
+    jobs = await read_waiting_jobs(cluster.admin, group)
+    if not jobs:
+        return None
+    partition, job = min(jobs.items(), key=lambda item: item[1].timestamp)
+    reason = f"it has no members, although jobs wait from offset {job.offset} of {partition} on"
+    return Stall(reason, max(0, cluster.now_ms - job.timestamp) / 1000)
 
 
 def _unexplained_wait_ms(group: GroupSnapshot, retries: Retries, now_ms: int) -> int | None:
