@@ -25,8 +25,6 @@ from ottla.model.backup_status import MissedRecords
 
 JOURNAL: Final = "journal"
 CHUNKS: Final = "chunks"
-APPLICATION_TOPIC: Final = re.compile(r"(.+)-(?:repartition|changelog|subscription-(?:registration|response)-topic)")
-"""An internal topic of a streams application or a SQL query. The group begins with the application's id."""
 SLICE_LISTS: Final = "slices"
 KEYS: Final = "keys"
 VERSION: Final = 2

@@ -6,10 +6,10 @@ from collections.abc import Collection
 from fnmatch import fnmatchcase
 from typing import Final
 
-from ottla.backup.layout import APPLICATION_TOPIC, TopicSelection
+from ottla.backup.layout import TopicSelection
 from ottla.model.counts import count_text
 from ottla.model.delays import belongs_to, queue_of
-from ottla.model.internal_topics import INTERNAL_TOPICS, TRANSACTION_STATE
+from ottla.model.internal_topics import INTERNAL_TOPICS, TRANSACTION_STATE, application_stem
 from ottla.operations.findings import shown_names
 from ottla.services.state_topics import is_state_topic
 
@@ -55,7 +55,7 @@ def consequences_without(topics: Collection[str], kept: Collection[str]) -> list
     sentences = []
     if any(map(is_state_topic, topics)):
         sentences.append("Connectors and SQL queries are restored only with the topics of Connect and SQL.")
-    internal = sorted(name for name in topics if APPLICATION_TOPIC.fullmatch(name) and not is_state_topic(name))
+    internal = sorted(name for name in topics if application_stem(name) and not is_state_topic(name))
     if internal:
         sentences.append(f"Streams applications cannot continue without their state in {shown_names(internal)}.")
     waiting = [name for name in topics if queue_of(name) is not None]

@@ -1,4 +1,4 @@
-"""The names of the topics that belong to the brokers themselves, to their backups and to SQL."""
+"""The names of the topics that belong to the brokers, their backups, streams applications and SQL."""
 
 import re
 from typing import Final
@@ -21,12 +21,29 @@ SNAPSHOTS_SUFFIX: Final = "-ottla-snapshots"
 
 INTERNAL_TOPICS: Final = frozenset((CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE))
 _SERVICE_TOPICS: Final = ("_schemas", "connect-configs", "connect-offsets", "connect-status")
+_BETWEEN_TASKS: Final = (
+    r"repartition"
+    # Those of a foreign-key join, also of one that has no name in Kafka Streams.
+    r"|subscription-(?:registration|response)-topic"
+    r"|SUBSCRIPTION-(?:REGISTRATION|RESPONSE)-\d{10}-topic"
+)
 
 
 def holds_platform_state(name: str) -> bool:
     """Return True for a topic of the brokers, of their backups, or of a service with its default settings."""
     ordinary = (REMOTE_LOG_METADATA, BACKUPS, LOSSES, *_SERVICE_TOPICS)
     return name in INTERNAL_TOPICS or name in ordinary or is_sql_command_topic(name)
+
+
+def application_stem(name: str) -> str | None:
+    """Return ``APP-NAME`` for an internal topic of a streams application or a SQL query, and otherwise None."""
+    match = re.fullmatch(rf"(.+)-(?:changelog|{_BETWEEN_TASKS})", name)
+    return match[1] if match else None
+
+
+def is_repartition_topic(name: str) -> bool:
+    """Return True for a topic between two tasks, whose records the application deletes once it has processed them."""
+    return re.fullmatch(rf".+-(?:{_BETWEEN_TASKS})", name) is not None
 
 
 def is_status_topic(name: str) -> bool:

@@ -27,6 +27,8 @@ def topic(log_id: int, start: int, end: int, *, name: str = "t", topic_id: str =
         pytest.param(topic(1, 4, 20, name="new"), 4, id="new"),
         pytest.param(topic(1, 4, 20, name="denied"), 0, id="readable-only-now"),
         pytest.param(topic(1, 4, 20, name="app-repartition"), 0, id="repartition"),
+        pytest.param(topic(1, 4, 20, name="app-join-subscription-response-topic"), 0, id="foreign-key-join"),
+        pytest.param(topic(1, 4, 20, name="app-FK-JOIN-SUBSCRIPTION-REGISTRATION-0000000006-topic"), 0, id="unnamed"),
     ],
 )
 def test_the_gap_between_two_points_is_added_to_the_total(now: TopicState, count: int) -> None:

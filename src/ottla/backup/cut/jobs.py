@@ -18,7 +18,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.backup.cut.survey import Survey
-from ottla.backup.layout import APPLICATION_TOPIC
+from ottla.model.internal_topics import application_stem
 from ottla.records.batch import NO_PRODUCER_ID
 
 _CONNECT_OFFSETS: Final = re.compile(r".*connect.*offsets?")
@@ -137,8 +137,7 @@ class Jobs:
 
 def _owner_of(topic: str, groups: Collection[str]) -> str | None:
     """Return the group with the longest name that begins the name of a repartition or changelog topic."""
-    match = APPLICATION_TOPIC.fullmatch(topic)
-    prefix = match[1] if match else ""
+    prefix = application_stem(topic) or ""
     while prefix := prefix.rpartition("-")[0]:
         if prefix in groups:
             return prefix

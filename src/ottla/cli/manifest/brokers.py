@@ -12,6 +12,7 @@ from ottla.cli.manifest.difference import QuotaUpdate, TopicUpdate
 from ottla.cli.manifest.model import Manifest, QuotaEntity, Settings, Topic
 from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError, TopicMetadata
 from ottla.model.counts import count_text
+from ottla.model.internal_topics import application_stem
 from ottla.operations import acls
 from ottla.operations.changes.backlogs import backlog_warnings
 from ottla.operations.changes.deletions import companion_topics, delete_topics
@@ -44,7 +45,7 @@ class Brokers:
         await self._list_topics()
         topics = await self._topics(name for name in self._metadata if not difference.is_internal(name))
         # Their names are only a convention, so one of them may be an ordinary topic.
-        if state := [name for name in self._metadata if name[0] != "_" and name.endswith(difference.APPLICATION_STATE)]:
+        if state := [name for name in self._metadata if name[0] != "_" and application_stem(name)]:
             findings.warnings.append(f"left out as the state of streams applications: {shown_names(state)}")
         for name, topic in topics.items():
             config = {key: value for key, value in topic.config.items() if key not in difference.THROTTLES}

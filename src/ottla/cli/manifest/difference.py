@@ -16,7 +16,7 @@ from ottla.cli.manifest.model import DEFAULT_ENTITY, Manifest, QuotaEntity, Sett
 from ottla.masking.names import HIDDEN
 from ottla.masking.settings import masked_settings
 from ottla.model.counts import count_text
-from ottla.model.internal_topics import holds_platform_state, is_unannounced
+from ottla.model.internal_topics import application_stem, holds_platform_state, is_unannounced
 from ottla.operations.changes.units import with_readable
 from ottla.services.state_topics import is_state_topic
 from ottla.settings.references import with_references_shown
@@ -30,13 +30,6 @@ SET_BY_WORKERS: Final = (
     "errors.deadletterqueue.",
 )
 """The members of a share group give it these settings. A reset would change what running workers rely on."""
-APPLICATION_STATE: Final = (
-    "-changelog",
-    "-repartition",
-    "-subscription-registration-topic",
-    "-subscription-response-topic",
-)
-"""The endings of the topics in which a streams application keeps its state."""
 _NAMES_TOPICS: Final = re.compile(r"(^|\.)topics?(\.name)?$")
 
 Types = Mapping[str, str]
@@ -59,7 +52,9 @@ def is_internal(topic: str) -> bool:
     """Return True for a topic that a broker, a service or a streams application keeps for itself."""
     if holds_platform_state(topic) or is_state_topic(topic) or is_unannounced(topic):
         return True
-    return topic.startswith(("__", "_confluent")) or topic.endswith((*APPLICATION_STATE, "ksql_processing_log"))
+    if application_stem(topic):
+        return True
+    return topic.startswith(("__", "_confluent")) or topic.endswith("ksql_processing_log")
 
 
 def topic_changes(
