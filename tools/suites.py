@@ -200,6 +200,7 @@ READERS: Mapping[str, tuple[str, ...]] = {
     "docs/start/tour.md": ("tests/platform/test_tour.py", "tests/cluster/test_story_with_lost_disk.py"),
     "README.md": ("tests/docs/*",),
     "examples/*": ("tests/docs/*",),
+    "examples/shop/*": ("tests/scenarios/test_shop.py",),
     "mkdocs.yml": ("tests/docs/*",),
     "bench/*": ("tests/interop/test_benches.py",),
     "web/*": ("tests/platform/console/*", "tests/platform/test_console*.py"),

@@ -1,6 +1,6 @@
 """examples/shop on three secured brokers under faults, compared with an independent computation.
 
-Nobody intervenes except to end a fault. `ottla cluster health` has to name each lasting fault, and to be clean after it.
+Nobody intervenes except to end a fault. `ottla cluster health` must name each lasting fault, and be clean after it.
 
     python -m tests.harness.shop --help
 

@@ -84,7 +84,9 @@ class Cluster:
         file.write_text("".join(f"{key}={value}\n" for key, value in self._settings(number).items()))
         services = ",".join(f"{name}:{port}" for name, port in self._service_ports.get(number, {}).items())
         options = ("--config", str(file), "--data", str(self.data(number)), "--services", services or "none")
-        node = self.nodes[number] = Program(f"node-{number}", [*launcher, "start", *options], self.home, self._environment)
+        node = self.nodes[number] = Program(
+            f"node-{number}", [*launcher, "start", *options], self.home, self._environment
+        )
         node.start()
         return node
 

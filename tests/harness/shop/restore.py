@@ -58,7 +58,9 @@ def run_drill(
         shutil.copy(source.home / name, home)
     with new_shop(home, postgres, voters=1, service_nodes=(1,)) as shop:
         admin = shop.cluster.admin
-        report = admin.json("backup", "restore", source.backup_location, "--data", shop.cluster.data(1), "--at", moment.ms)
+        report = admin.json(
+            "backup", "restore", source.backup_location, "--data", shop.cluster.data(1), "--at", moment.ms
+        )
         say(f"restored, with the deviations {report['deviations']}")
         shop.cluster.start()
         restored = _restored_journal(shop, journal, moment)

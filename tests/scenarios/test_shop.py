@@ -1,0 +1,51 @@
+"""The short form of `harness.shop`: a broker, two workers and the database are killed under traffic.
+
+`tools/soak shop` is the long form, with all faults and a restore.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from harness import postgres, seeds
+
+for library in ("confluent_kafka", "cryptography", "fastavro", "psycopg"):
+    pytest.importorskip(library, reason="needs the extra `interop`")
+
+from harness.shop import faults, oracle, resources  # noqa: E402
+from harness.shop.journal import Journal, Purchase  # noqa: E402
+from harness.shop.run import Settings, run_shop  # noqa: E402
+
+
+@pytest.mark.timeout(1200)
+def test_the_shop_has_exact_results_after_kills(tmp_path: Path) -> None:
+    if (binaries := postgres.programs()) is None:
+        pytest.skip("PostgreSQL is not installed")
+    settings = Settings(seed=seeds.seed(), faults=faults.QUICK, service_nodes=(1,), restores=False)
+    journal, results = run_shop(settings, tmp_path, binaries, print)
+
+    # Each result has rows, and the oracle would miss one.
+    expected = oracle.expected_results(journal)
+    for name, rows in vars(results).items():
+        fewer = replace(results, **{name: dict(list(rows.items())[1:])})
+        [difference] = oracle.differences(expected, fewer)
+        assert difference.startswith(f"{name} differs in 1 of")
+
+
+@pytest.mark.parametrize(
+    ("earned", "spent", "breach"),
+    [(9, [5], None), (4, [5], "overdrawn"), (9, [], "missing"), (10, [5, 5], "nobody made")],
+)
+def test_the_rules_of_wallets(earned: int, spent: list[int], breach: str | None) -> None:
+    journal = Journal(catalog={}, purchases=[Purchase(customer="ann", cents=5, acknowledged_ms=1)])
+    events = [{"type": "Earned", "cents": earned}, *({"type": "Spent", "cents": cents} for cents in spent)]
+    breaches = list(oracle.wallet_breaches(journal, {"ann": events}))
+    assert [breach in text for text in breaches] == [True] if breach else not breaches
+
+
+def test_a_leak_does_not_level_off() -> None:
+    level = [resources.Sample(100 + min(step, 20), 50 + step % 3, 1000 * step) for step in range(60)]
+    leaking = [resources.Sample(100 + step, 50 + step, step**3) for step in range(60)]
+    assert list(resources.growth_breaches("node", level)) == []
+    assert len(list(resources.growth_breaches("node", leaking))) == 3
