@@ -48,7 +48,7 @@ class Faults:
 
     def lose_queue_worker(self) -> None:
         worker = self.random.choice(self.shop.workers)
-        self._kill_until_named(worker, rf"share group {worker.name}\b")
+        self._kill_until_named(worker, rf"share group {worker.name}: it has no members")
 
     def kill_backup(self) -> None:
         self._kill_until_named(self.shop.backup, r"^backups?: ")

@@ -36,9 +36,10 @@ def wait_for_results(shop: Shop, journal: Journal) -> Results:
 
 
 def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -> Results:
-    revenue = "category, orders, cents FROM revenue"
+    # A group that has lost all its rows stays, with zeros (docs/reference/sql.md).
+    revenue = "category, orders, cents FROM revenue WHERE (orders, cents) <> (0, 0)"
     if journal.is_query_changed:
-        revenue = "category, orders, cents, large FROM revenue_by_size"
+        revenue = "category, orders, cents, large FROM revenue_by_size WHERE (orders, cents, large) <> (0, 0, 0)"
     cashback = defaultdict(list)
     for customer, events in wallets.items():
         for event in events:
@@ -47,7 +48,7 @@ def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -
     return Results(
         captured=read_captured(shop),
         revenue={category: tuple(numbers) for category, *numbers in _select(shop, revenue)},
-        interest=dict(_select(shop, "category, clicks FROM interest")),
+        interest=dict(_select(shop, "category, clicks FROM interest WHERE clicks <> 0")),
         payments=dict(Counter(payment["order_id"] for payment in read_avro(shop, "shop.payments"))),
         receipts=read_receipts(shop),
         cashback=dict(cashback),
@@ -89,7 +90,7 @@ def read_avro(shop: Shop, topic: str) -> Iterator[Any]:
 
 def read_topic(shop: Shop, topic: str) -> list[tuple[Any, Any]]:
     """Return the keys and values of all committed records."""
-    settings = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True}
+    settings = {"group.id": "unused", "enable.auto.commit": False, "enable.partition.eof": True, "log_level": 2}
     consumer = confluent_kafka.Consumer({**shop.cluster.admin.client, **settings, "fetch.wait.max.ms": 10})
     try:
         unfinished = set(consumer.list_topics(topic, PATIENCE_SECONDS).topics[topic].partitions)
