@@ -17,6 +17,7 @@ from pathlib import Path
 from types import SimpleNamespace
 
 BLOCK_BYTES = 4096
+COUNTED_BELOW_BYTES = 16 * 2**20
 FOREIGN_FILE = "of-another-program"
 
 
@@ -46,11 +47,17 @@ class SmallDisk:
                     used += os.stat(os.path.join(directory, name)).st_blocks * 512
         return max(self.capacity - used, 0)
 
-    def fill(self) -> None:
-        """Take all free space, as another program would."""
+    def foreign_bytes(self) -> int:
+        try:
+            return (self.root / FOREIGN_FILE).stat().st_size
+        except FileNotFoundError:
+            return 0
+
+    def fill(self, *, leave: int = 0) -> None:
+        """Take the free space, as another program would."""
         with suppress(OSError), open(self.root / FOREIGN_FILE, "ab", buffering=0) as file:
-            while free := self.free_bytes():
-                file.write(b"x" * free)
+            while (excess := self.free_bytes() - leave) > 0:
+                file.write(b"x" * excess)
 
 
 @contextmanager
@@ -69,12 +76,20 @@ def small_disk(root: Path, capacity: int) -> Iterator[SmallDisk]:
 def limited_calls(disk: SmallDisk) -> list[tuple[object, str, object]]:
     """Return the replacements that confine a process to the disk, as arguments for `setattr`."""
     pwrite = os.pwrite
+    # Counting the blocks for each write would slow a node with many partitions down, so a large room is estimated.
+    room = foreign_bytes = 0
 
     def write(fd: int, data: bytes | memoryview, position: int) -> int:
+        nonlocal room, foreign_bytes
         blocks = -(-(position + memoryview(data).nbytes) // BLOCK_BYTES)
         growth = blocks * BLOCK_BYTES - os.fstat(fd).st_blocks * 512
-        if growth > 0 and growth > disk.free_bytes():
-            raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+        if growth > 0:
+            if room - growth < COUNTED_BELOW_BYTES or foreign_bytes != disk.foreign_bytes():
+                foreign_bytes = disk.foreign_bytes()
+                room = disk.free_bytes()
+            if growth > room:
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
+            room -= growth
         return pwrite(fd, data, position)
 
     def usage(_: str) -> SimpleNamespace:

@@ -19,6 +19,7 @@ from harness.shop.workload import Workload
 from harness.small_disks import FOREIGN_FILE, SmallDisk
 
 SMALL_DISK_NODE = 3
+FULL_SECONDS = 20.0
 ADDED_NODE = 4
 POOL_WORKER = "ottla.services.pool"
 SERVICES_PROCESS = "ottla.cli.launch.services_process"
@@ -84,8 +85,10 @@ class Faults:
         self.journal.is_query_changed = True
 
     def fill_disk(self) -> None:
-        self.disk.fill()
+        """Take all but a part of the broker's reserve, so that it refuses records and keeps running."""
+        self.disk.fill(leave=self.disk.capacity // 25)
         self._hold_until_named(rf"^log directories: .*\b{SMALL_DISK_NODE}\b")
+        time.sleep(FULL_SECONDS)
         (self.disk.root / FOREIGN_FILE).unlink()
 
     def add_and_remove_broker(self) -> None:
