@@ -94,6 +94,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with:
+          # The test of the upgrade runs the previous release.
+          fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/servers
       - name: Install the servers and jars
