@@ -181,6 +181,7 @@ nav:
           - Move to Apache Kafka: operate/move-to-apache.md
       - Upgrade:
           - Upgrade Ottla: upgrading.md
+          - From 0.4.0: upgrading/from-0.4.md
           - Older releases: upgrading/older-releases.md
   - Secure:
       - Secure in one command: security/quick-start.md
