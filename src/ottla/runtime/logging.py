@@ -40,8 +40,13 @@ class EventLogger:
 
     def _emit(self, level: int, event: str, keys: dict[str, Any], exc_info: BaseException | None = None) -> None:
         if self._logger.isEnabledFor(level):
-            pairs = "".join(f" {key}={value}" for key, value in (*self._bound, *keys.items()))
+            pairs = "".join(f" {key}={_text(value)}" for key, value in (*self._bound, *keys.items()))
             self._logger.log(level, "%s%s", event, pairs, exc_info=exc_info)
+
+
+def _text(value: object) -> str:
+    """Return the text of a value, or the class of an error that has none, such as a timeout."""
+    return f"{value}" or (type(value).__name__ if isinstance(value, BaseException) else "")
 
 
 def get_logger(name: str) -> EventLogger:
