@@ -53,11 +53,16 @@ class SmallDisk:
         except FileNotFoundError:
             return 0
 
-    def fill(self, *, leave: int = 0) -> None:
-        """Take the free space, as another program would."""
+    def fill_until(self, free_bytes: int) -> None:
+        """Take all but so much of the free space at once, as another program would."""
+        with open(self.root / FOREIGN_FILE, "xb") as file:
+            os.posix_fallocate(file.fileno(), 0, self.free_bytes() - free_bytes)
+
+    def fill(self) -> None:
+        """Take all free space, as another program would."""
         with suppress(OSError), open(self.root / FOREIGN_FILE, "ab", buffering=0) as file:
-            while (excess := self.free_bytes() - leave) > 0:
-                file.write(b"x" * excess)
+            while free := self.free_bytes():
+                file.write(b"x" * free)
 
 
 @contextmanager

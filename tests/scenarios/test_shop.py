@@ -22,7 +22,9 @@ from harness.shop.run import Settings, run_shop  # noqa: E402
 def test_the_shop_has_exact_results_after_kills(tmp_path: Path) -> None:
     if (binaries := postgres.programs()) is None:
         pytest.skip("PostgreSQL is not installed")
-    settings = Settings(seed=seeds.seed(), faults=faults.QUICK, service_nodes=(1,), restores=False)
+    settings = Settings(
+        seed=seeds.seed(), faults=faults.QUICK, service_nodes=(1,), waits_for_health=False, restores=False
+    )
     journal, results = run_shop(settings, tmp_path, binaries, print)
 
     # Each result has rows, and the oracle would miss one.

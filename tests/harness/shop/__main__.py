@@ -30,6 +30,7 @@ def main() -> None:
         faults=[FAULTS[name] for name in options.faults],
         fault_seconds=options.minutes * 60 * SHARE_OF_FAULTS,
         calm_seconds=options.minutes * 60 * (1 - SHARE_OF_FAULTS),
+        waits_for_health=not options.overlap,
         restores=options.restore,
     )
     _say(f"--seed {settings.seed} repeats the choices of this run, but not its timing")
@@ -50,6 +51,7 @@ def _parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(prog="python -m tests.harness.shop", description=__doc__)
     parser.add_argument("--minutes", type=float, default=60, help="of traffic; with 0, each fault happens once")
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS))
+    parser.add_argument("--overlap", action="store_true", help="do not wait for a clean health between the faults")
     parser.add_argument("--restore", action=argparse.BooleanOptionalAction, default=True)
     parser.add_argument("--seed", type=int, default=seeds.seed(), help="by default that of OTTLA_SEED")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="a new directory that keeps the data and the logs")

@@ -3,7 +3,7 @@
 import os
 import signal
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -64,7 +64,7 @@ class Faults:
 
     def kill_database(self) -> None:
         self.shop.database.kill()
-        self._hold_until_named(r"connector shop-capture\b")
+        self._hold_until_named(r"connector shop-capture\b.*OperationalError")
         self.shop.database.start()
 
     def add_column(self) -> None:
@@ -86,7 +86,7 @@ class Faults:
 
     def fill_disk(self) -> None:
         """Take all but a part of the broker's reserve, so that it refuses records and keeps running."""
-        self.disk.fill(leave=self.disk.capacity // 25)
+        self.disk.fill_until(free_bytes=self.disk.capacity // 25)
         self._hold_until_named(rf"^log directories: .*\b{SMALL_DISK_NODE}\b")
         time.sleep(FULL_SECONDS)
         (self.disk.root / FOREIGN_FILE).unlink()
@@ -120,17 +120,22 @@ class Faults:
         time.sleep(self.random.uniform(0, 10))
 
     def _kill_child(self, module: str) -> None:
-        found = []
-        for name, node in self.shop.cluster.nodes.items():
+        deadline = time.monotonic() + PATIENCE_SECONDS
+        while not (found := list(self._children(module))):
+            assert time.monotonic() < deadline, f"no node runs {module}"
+            time.sleep(1)
+        name, pid = self.random.choice(found)
+        self.say(f"  process {pid} of {name}")
+        with suppress(ProcessLookupError):  # An idle worker exits by itself.
+            os.kill(pid, signal.SIGKILL)
+
+    def _children(self, module: str) -> Iterator[tuple[str, int]]:
+        for node in self.shop.cluster.nodes.values():
             assert node.process is not None
             for pid in descendants(node.process.pid):
                 with suppress(FileNotFoundError, ProcessLookupError):
                     if module in Path(f"/proc/{pid}/cmdline").read_text():
-                        found.append((name, pid))
-        name, pid = self.random.choice(found)
-        self.say(f"  process {pid} of node {name}")
-        with suppress(ProcessLookupError):  # An idle worker exits by itself.
-            os.kill(pid, signal.SIGKILL)
+                        yield node.name, pid
 
 
 Fault = Callable[[Faults], None]

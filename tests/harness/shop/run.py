@@ -35,6 +35,8 @@ class Settings:
     calm_seconds: float = 0
     """The traffic after the last fault."""
     service_nodes: Sequence[int] = (1, 2)
+    waits_for_health: bool = True
+    """Otherwise a fault may hit a shop that is still recovering, and health need be clean only at the end."""
     restores: bool = True
 
 
@@ -81,14 +83,15 @@ def _open(shop: Shop, journal: Journal) -> None:
 
 
 def _inflict(faults: Faults, settings: Settings) -> Moment:
-    """Run the faults, each after the shop has recovered from the last. Return a moment in their middle."""
+    """Run the faults one after another. Return the moment at which the middle one ended."""
     moments = []
     for fault in _schedule(settings, faults.random):
         time.sleep(faults.random.uniform(2, 6))
         faults.say(fault.__name__)
         fault(faults)
         moments.append(take_moment(faults.shop, faults.journal))
-        faults.shop.health.wait_until_clean()
+        if settings.waits_for_health:
+            faults.shop.health.wait_until_clean()
         faults.workload.check()
     return moments[len(moments) // 2]
 

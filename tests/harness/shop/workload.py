@@ -29,6 +29,7 @@ CUSTOMERS = tuple(f"customer-{number}" for number in range(100))
 CHANGES_PER_SECOND = 10
 CLICKS_PER_SECOND = 6
 PURCHASES_PER_SECOND = 1
+BURST_SECONDS = 1.5
 OPEN_ORDERS_MAX = 200
 RETRY_SECONDS = 0.3
 UNAVAILABLE_SECONDS_MAX = 400.0
@@ -76,8 +77,10 @@ class Workload:
                 thread.result()
 
     def _ticks(self, random: Random, per_second: float) -> Iterator[None]:
-        while not self._stopping.wait(random.expovariate(per_second)):
-            yield
+        """Yield in bursts: the cluster's work depends on the number of commits more than on that of records."""
+        while not self._stopping.wait(random.uniform(0, 2 * BURST_SECONDS)):
+            for _ in range(random.randint(0, round(2 * per_second * BURST_SECONDS))):
+                yield
 
     def _change_database(self, random: Random) -> None:
         orders: dict[int, Row] = {}
