@@ -19,7 +19,7 @@ class Results:
     revenue: dict[str, tuple[int, ...]]
     interest: dict[str, int]
     payments: dict[int, int]
-    """The number of jobs of each order."""
+    """The number of jobs of each order, without those for the rows of a snapshot."""
     receipts: dict[int, str]
     cashback: dict[int, list[tuple[str, int]]]
     """The customer and the amount of each credit for an order."""

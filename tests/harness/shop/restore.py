@@ -18,7 +18,7 @@ from harness.shop.cluster import KEY_STORES
 from harness.shop.health import PATIENCE_SECONDS
 from harness.shop.journal import Journal, now_ms
 from harness.shop.oracle import expected_results
-from harness.shop.results import read_avro, read_captured, read_receipts, wait_for_results
+from harness.shop.results import read_avro, read_change_events, read_receipts, wait_for_results
 from harness.shop.workload import Workload
 
 TRAFFIC_SECONDS = 10.0
@@ -87,7 +87,7 @@ def run_drill(
 
 def _restored_journal(shop: Shop, journal: Journal, moment: Moment) -> Journal:
     """Return the part of the journal before the moment. Of writes that were under way, the topics tell the outcome."""
-    changes = journal.changes[: sum(map(len, read_captured(shop).values()))]
+    changes = journal.changes[: sum(not event.is_snapshot for event in read_change_events(shop))]
     assert all(change.is_possible_at(moment.ms) for change in changes), "later changes are restored"
 
     ids = {click["id"] for click in read_avro(shop, "shop.clicks")}

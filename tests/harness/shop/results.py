@@ -5,7 +5,7 @@ import json
 import time
 from collections import Counter, defaultdict
 from collections.abc import Iterator
-from typing import Any
+from typing import Any, NamedTuple
 
 import confluent_kafka
 import fastavro
@@ -18,6 +18,13 @@ from harness.shop.oracle import Results, differences, expected_results, wallet_b
 PATIENCE_SECONDS = 300.0
 COLUMNS = {"products": ("sku", "category"), "orders": ("id", "customer", "sku", "cents", "status")}
 SCHEMA_ID_BYTES = 5
+
+
+class ChangeEvent(NamedTuple):
+    table: str
+    key: str | int
+    row: Row | None
+    is_snapshot: bool
 
 
 def wait_for_results(shop: Shop, journal: Journal) -> Results:
@@ -45,11 +52,20 @@ def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -
         for event in events:
             if event["type"] == "Earned":
                 cashback[event["order_id"]].append((customer, event["cents"]))
+    payments = Counter(payment["order_id"] for payment in read_avro(shop, "shop.payments"))
+    events = list(read_change_events(shop))
+    # After a change of a column's type the connector reads the table again, and each paid row is another job.
+    reread = (event.row for event in events if event.is_snapshot and event.table == "orders" and event.row)
+    payments.subtract(row["id"] for row in reread if row["status"] == "paid")
+    captured = defaultdict(list)
+    for event in events:
+        if not event.is_snapshot:
+            captured[event.table, event.key].append(event.row)
     return Results(
-        captured=read_captured(shop),
+        captured=dict(captured),
         revenue={category: tuple(numbers) for category, *numbers in _select(shop, revenue)},
         interest=dict(_select(shop, "category, clicks FROM interest WHERE clicks <> 0")),
-        payments=dict(Counter(payment["order_id"] for payment in read_avro(shop, "shop.payments"))),
+        payments=dict(payments),
         receipts=read_receipts(shop),
         cashback=dict(cashback),
     )
@@ -66,16 +82,14 @@ def read_wallets(shop: Shop) -> dict[str, list[Row]]:
     return dict(wallets)
 
 
-def read_captured(shop: Shop) -> dict[tuple[str, Any], list[Row | None]]:
-    """Return the versions of each row, without those of the initial snapshot."""
-    captured = defaultdict(list)
+def read_change_events(shop: Shop) -> Iterator[ChangeEvent]:
     for table, columns in COLUMNS.items():
         for key, value in read_topic(shop, f"shop.public.{table}"):
-            if value is None or (event := json.loads(value)["payload"])["op"] == "r":
-                continue
+            if value is None:
+                continue  # The tombstone after a deletion.
+            event = json.loads(value)["payload"]
             row = event["after"] and {column: event["after"][column] for column in columns}
-            captured[table, json.loads(key)["payload"][columns[0]]].append(row)
-    return dict(captured)
+            yield ChangeEvent(table, json.loads(key)["payload"][columns[0]], row, is_snapshot=event["op"] == "r")
 
 
 def read_avro(shop: Shop, topic: str) -> Iterator[Any]:
