@@ -20,9 +20,13 @@ from ottla.model.internal_topics import application_stem, holds_platform_state, 
 from ottla.operations.changes.units import with_readable
 from ottla.services.state_topics import is_state_topic
 from ottla.settings.references import with_references_shown
+from ottla.wire.dead_letters import TOPIC_ENABLE
 
 THROTTLES: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
 """A reassignment sets these on a topic, and removes them at its end."""
+SET_BY_THE_PLATFORM: Final = {"min.insync.replicas": "2", TOPIC_ENABLE: "true"}
+"""A topic gets these without being asked: from the controller if it has three replicas, and from the workers whose dead
+letters it takes. A reset would leave it less safe than a new topic of the same file."""
 SET_BY_WORKERS: Final = (
     "share.auto.offset.reset",
     "share.isolation.level",
@@ -72,6 +76,12 @@ def topic_changes(
         findings.problems += _impossible_changes(name, topic, present)
         grows = (topic.partitions or 0) > (present.partitions or 0)
         config = changed_settings(topic.config, present.config, types)
+        for key in [key for key, value in config.items() if value is None and key in SET_BY_THE_PLATFORM]:
+            del config[key]
+            if present.config[key] != SET_BY_THE_PLATFORM[key]:
+                findings.warnings.append(
+                    f"topic {name} keeps {key}={present.config[key]}, which is never reset: add it to the file"
+                )
         if grows or config:
             details = (f"partitions: {present.partitions} -> {topic.partitions}",) if grows else ()
             details += setting_details(_readable_changes(config), _readable(present.config))

@@ -65,6 +65,20 @@ def test_settings_of_running_programs_are_not_reset() -> None:
     assert "keeps share.auto.offset.reset=earliest" in findings.warnings[0]
 
 
+def test_the_settings_that_a_topic_gets_unasked_are_not_reset() -> None:
+    declared, findings = Manifest(topics={"t": Topic()}), Findings()
+    unasked = {"min.insync.replicas": "2", "errors.deadletterqueue.group.enable": "true"}
+    live = {"t": Topic(partitions=1, replicas=3, config=unasked)}
+    assert list(difference.topic_changes(declared, live, {}, findings)) == []
+    assert findings.warnings == []
+    lowered = Manifest(topics={"t": Topic(config={"min.insync.replicas": "1"})})
+    [change] = difference.topic_changes(lowered, live, {}, findings)
+    assert change.details == ("min.insync.replicas: 2 -> 1",)
+    live = {"t": Topic(partitions=1, replicas=3, config={"min.insync.replicas": "1"})}
+    assert list(difference.topic_changes(declared, live, {}, findings)) == []
+    assert "keeps min.insync.replicas=1" in findings.warnings[0]
+
+
 def test_other_replicas_are_a_problem() -> None:
     findings, live = Findings(), {"t": Topic(partitions=1, replicas=2)}
     assert list(difference.topic_changes(Manifest(topics={"t": Topic(replicas=3)}), live, {}, findings)) == []
