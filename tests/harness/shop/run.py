@@ -59,7 +59,8 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
         say(f"{len(journal.changes)} changes, {len(journal.clicks)} clicks and {len(journal.purchases)} purchases")
         results = wait_for_results(shop, journal)
         shop.health.wait_until_clean()
-        say("the results are equal, and health is clean")
+        shop.cluster.admin.run("plan", shop.files / "shop.toml", "--check")
+        say("the results are equal, health is clean, and the cluster matches the manifest")
         if settings.restores:
             wait_for_backup(shop, moment)
     if settings.restores:
