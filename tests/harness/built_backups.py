@@ -90,6 +90,10 @@ class BuiltBackup:
         self._configs[name] = (configs or {}, inherited or {})
         return self.logs[name][0]
 
+    def alter(self, name: str, configs: Mapping[str, str]) -> None:
+        """Replace a topic's own settings."""
+        self._configs[name] = (configs, self._configs[name][1])
+
     def commit(self, key: OffsetKey, committed: CommittedOffset) -> None:
         if "__consumer_offsets" not in self.logs:
             self.topic("__consumer_offsets", COMPACT)

@@ -276,3 +276,12 @@ def test_deviations_are_shown_and_need_consent_only_on_a_terminal(
     with pytest.raises(refusal) if refusal else nullcontext():
         accept_deviations([Deviation("deleted", ("orders",))], **flags)
     assert "earlier point: orders" in capsys.readouterr().err
+
+
+async def test_the_throttles_of_a_reassignment_are_no_change_of_settings(shop: Shop) -> None:
+    for name in ("moved", "changed"):
+        shop.backup.topic(name)
+    await shop.backup.write()
+    shop.backup.alter("moved", {"leader.replication.throttled.replicas": "0:1"})
+    shop.backup.alter("changed", {"retention.ms": "-1"})
+    assert await shop.restore() == {"settings": ["changed"]}

@@ -16,7 +16,7 @@ from ottla.backup.cut.jobs import Jobs
 from ottla.backup.cut.survey import Survey
 from ottla.backup.cut.target import Target, partitions_of, with_topics
 from ottla.backup.deviations import Cause
-from ottla.backup.layout import PartitionState, Point, TopicOffsets, TopicState
+from ottla.backup.layout import THROTTLED_REPLICAS, PartitionState, Point, TopicOffsets, TopicState
 from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.model import TopicPartition
 from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS
@@ -173,7 +173,7 @@ class _Chooser:
         name = topic.name
         later = self.later.get(name)
         is_current = later is not None and later.topic_id == topic.topic_id
-        if later is not None and is_current and later.configs != topic.configs:
+        if later is not None and is_current and _lasting_configs(later) != _lasting_configs(topic):
             self.deviations[Cause.SETTINGS].add(name)
         is_trimmed = is_trimmed_by_its_reader(name)
         for index, state in enumerate(topic.partitions):
@@ -210,3 +210,8 @@ def _is_hidden(topic: str, point: Point) -> bool:
 
 def _is_compacted(topic: TopicState) -> bool:
     return "compact" in {**topic.inherited_configs, **topic.configs}.get("cleanup.policy", "")
+
+
+def _lasting_configs(topic: TopicState) -> dict[str, str]:
+    """Return the settings without those that come and go with each move of the balancer, and are never restored."""
+    return {name: value for name, value in topic.configs.items() if name not in THROTTLED_REPLICAS}

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final
 
-from ottla.backup.layout import TopicState
+from ottla.backup.layout import THROTTLED_REPLICAS, TopicState
 from ottla.backup.restore.broker_settings import BrokerSettings
 from ottla.backup.restore.logs import WrittenLog
 from ottla.config.broker import BrokerConfig
@@ -24,8 +24,6 @@ from ottla.operations.findings import shown_names
 from ottla.operations.tiered_topics import ENABLE
 
 TIERING_PREFIXES: Final = ("remote.", "local.retention.")
-THROTTLED_REPLICAS: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
-"""Left by a reassignment. They name brokers of the source."""
 UNLIMITED: Final = "-1"
 GRACE_MS_MAX: Final = 86_400_000
 """Records that would expire within this time after the restore, at most, count as expiring right away."""

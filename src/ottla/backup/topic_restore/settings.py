@@ -3,9 +3,9 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from ottla.backup.layout import TopicState
+from ottla.backup.layout import THROTTLED_REPLICAS, TopicState
 from ottla.backup.restore.logs import WrittenLog
-from ottla.backup.restore.settings import THROTTLED_REPLICAS, exceeded_limits
+from ottla.backup.restore.settings import exceeded_limits
 from ottla.backup.topic_restore.survey import PartitionSurvey
 from ottla.config.definitions import topic_keys
 from ottla.config.log import LogConfig
