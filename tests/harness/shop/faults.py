@@ -98,12 +98,10 @@ class Faults:
         node.wait_for_output("ready bootstrap=")
 
         def is_balanced() -> bool:
-            return "completed" in cluster.admin.run("cluster", "balancer")
+            has_replicas = bool(cluster.admin.json("partition", "list", "--broker", ADDED_NODE))
+            return has_replicas and "completed" in cluster.admin.run("cluster", "balancer")
 
         wait_until(is_balanced, seconds=PATIENCE_SECONDS, what="the balancer", pause=3)
-        replicas = cluster.admin.json("partition", "list", "--broker", ADDED_NODE)
-        assert replicas
-        self.say(f"  broker {ADDED_NODE} has {len(replicas)} replicas")
         cluster.admin.run("cluster", "decommission", ADDED_NODE, "--yes")
         assert node.process is not None
         assert node.process.wait(PATIENCE_SECONDS) == 0, node.describe_exit()
