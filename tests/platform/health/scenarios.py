@@ -363,6 +363,7 @@ def queue_without_dead_letter_topic(scene: Scene) -> str:
 
 
 def queue_with_hanging_worker(scene: Scene) -> str:
+    scene.faults.callback(delete_group, scene, "hung")
     consumer = scene.faults.enter_context(queue(scene, "hung", 5))
     until(lambda: consumer.get_many(seconds=0.1), "a delivery")
     return "hung"
@@ -370,6 +371,7 @@ def queue_with_hanging_worker(scene: Scene) -> str:
 
 def queue_with_hanging_handler(scene: Scene) -> str:
     """The worker holds a job and renews its lock, while others wait."""
+    scene.faults.callback(delete_group, scene, "renewing")
     consumer = scene.faults.enter_context(queue(scene, "renewing", 5))
     is_over = threading.Event()
     worker = threading.Thread(target=consumer.run, args=(lambda _: is_over.wait(),), kwargs={"concurrency": 1})
@@ -381,6 +383,7 @@ def queue_with_hanging_handler(scene: Scene) -> str:
 
 
 def delay_without_worker(scene: Scene) -> str:
+    scene.faults.callback(delete_group, scene, "postponed")
     scene.faults.enter_context(queue(scene, "postponed", 0)).get_many(seconds=0.1)
     scene.ottla("produce", "postponed", "--delay", "1ms", stdin=b"job\n")
 
