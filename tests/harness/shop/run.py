@@ -20,6 +20,8 @@ from harness.shop.workload import Workload, fill_catalog
 from harness.small_disks import SmallDisk
 
 DISK_BYTES = 2**30
+DISK_BYTES_PER_SECOND = 2**19
+"""The small disk is larger in a long run, because the shop keeps all records."""
 SAMPLE_SECONDS = 10.0
 SAMPLES_MIN = 60
 """A shorter time without faults says nothing about leaks."""
@@ -45,7 +47,8 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
     random = Random(settings.seed)
     with new_shop(home, postgres, voters=3, service_nodes=settings.service_nodes) as shop:
         journal = fill_catalog(shop, random)
-        disk = SmallDisk(shop.cluster.data(SMALL_DISK_NODE), DISK_BYTES)
+        capacity = DISK_BYTES + round(DISK_BYTES_PER_SECOND * (settings.fault_seconds + settings.calm_seconds))
+        disk = SmallDisk(shop.cluster.data(SMALL_DISK_NODE), capacity)
         shop.cluster.start({SMALL_DISK_NODE: disk.launcher} if Faults.fill_disk in settings.faults else {})
         say("the cluster runs")
         _open(shop, journal)
