@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shutil
+import signal
 import sys
 from pathlib import Path
 
@@ -11,7 +12,7 @@ import pytest
 
 from docs.test_pages import DOCS, execute
 from harness import postgres
-from harness.processes import end, first_line, spawn
+from harness.processes import children, end, first_line, spawn
 
 
 @pytest.mark.timeout(400)
@@ -35,5 +36,11 @@ def test_the_shop(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
             del addresses["apply"]
             execute(DOCS / "start" / "shop.md", shop, addresses)
             assert server.value("SELECT slot_name FROM pg_replication_slots") == "debezium"
+            # Ctrl-C must not reach the programs, which the script stops in order. It also does that if one dies.
+            programs = children(run.pid)[:4]
+            assert [os.getpgid(pid) for pid in programs] == programs
+            os.kill(programs[1], signal.SIGKILL)
+            assert run.wait(120) == 1
+            assert not any(Path(f"/proc/{pid}").exists() for pid in programs)
         finally:
             end(run, patience=120)  # It stops the programs that it has started.
