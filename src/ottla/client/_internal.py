@@ -46,8 +46,8 @@ _MODULES: Final = {
     "ottla.client._delays.watch": ("keep_delivering",),
     "ottla.client._group.consumer_protocol": ("decode_assignment_user_data",),
     "ottla.client._probe.groups": ("GroupSnapshot",),
+    "ottla.client._probe.held_retries": ("read_held_retries",),
     "ottla.client._probe.probe": ("ClusterProbe", "ClusterSnapshot", "share_group_snapshot"),
-    "ottla.client._probe.queued_jobs": ("read_held_retries", "read_waiting_jobs"),
     "ottla.client._probe.timestamps": ("Position",),
     "ottla.client._producer.partitioner": ("PartitionerName", "partition_function", "partitions_for_keys"),
     "ottla.client._producer.record_lists": ("Outcome", "UnknownPartitionError", "send_list"),
@@ -94,8 +94,8 @@ if TYPE_CHECKING:
     from ottla.client._delays.watch import keep_delivering
     from ottla.client._group.consumer_protocol import decode_assignment_user_data
     from ottla.client._probe.groups import GroupSnapshot
+    from ottla.client._probe.held_retries import read_held_retries
     from ottla.client._probe.probe import ClusterProbe, ClusterSnapshot, share_group_snapshot
-    from ottla.client._probe.queued_jobs import read_held_retries, read_waiting_jobs
     from ottla.client._probe.timestamps import Position
     from ottla.client._producer.partitioner import PartitionerName, partition_function, partitions_for_keys
     from ottla.client._producer.record_lists import Outcome, UnknownPartitionError, send_list

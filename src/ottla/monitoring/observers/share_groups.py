@@ -8,11 +8,11 @@ import asyncio
 from collections.abc import Mapping
 from typing import Final
 
-from ottla.client._internal import ClusterSnapshot, GroupSnapshot, read_held_retries, read_waiting_jobs
+from ottla.client._internal import ClusterSnapshot, GroupSnapshot, Position, read_held_retries
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
-from ottla.model.delays import Retry
-from ottla.monitoring.jobs import Drops, JobStatus, Stall
+from ottla.model.delays import Retry, is_retry_topic
+from ottla.monitoring.jobs import STALL_SECONDS, Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.monitoring.observers.deleted_offsets import REASON, Gaps, current_gaps, known_gaps, log_name
 from ottla.wire.share_losses import NO_LOSSES, ShareLosses
@@ -36,8 +36,7 @@ async def observe(cluster: ObservedCluster) -> list[JobStatus]:
     gaps = await known_gaps(cluster, KIND, groups, to_store=inactive)
     headers = await asyncio.gather(*(read_held_retries(cluster.admin, group) for group in groups.values()))
     retries = dict(zip(groups, headers, strict=True))
-    waits = await asyncio.gather(*(_wait_without_members(cluster, groups[name]) for name in inactive))
-    unattended = dict(zip(inactive, waits, strict=True))
+    unattended = {name: wait_without_members(snapshot, name, cluster.now_ms) for name in inactive}
     return [
         JobStatus(
             name=name,
@@ -151,14 +150,24 @@ def drops_of(snapshot: ClusterSnapshot, name: str, gaps: Gaps, now_ms: int) -> D
     return Drops(by_reason=by_reason, age_seconds=age_seconds, last=last, last_ms=last_ms, end_offset=end_offset)
 
 
-async def _wait_without_members(cluster: ObservedCluster, group: GroupSnapshot) -> Stall | None:
+def wait_without_members(snapshot: ClusterSnapshot, name: str, now_ms: int) -> Stall | None:
     """Return the age of the oldest job. Brokers time only the waits of groups that have members."""
-    jobs = await read_waiting_jobs(cluster.admin, group)
+    group = snapshot.groups[name]
+    # Without Read on a topic there are no timestamps, and its backlog must be reported all the same.
+    unknown_ms = now_ms - round(1000 * STALL_SECONDS)
+    jobs = []
+    for partition, offset in group.offsets.items():
+        # A stored retry may not be due.
+        if not group.backlog.get(partition) or partition not in snapshot.end_offsets or is_retry_topic(partition.topic):
+            continue
+        timestamp = snapshot.timestamps.get(Position(partition, offset), unknown_ms)
+        if timestamp is not None:  # Otherwise only transaction markers follow.
+            jobs.append((timestamp, partition, max(offset, snapshot.start_offsets.get(partition, 0))))
     if not jobs:
         return None
-    partition, job = min(jobs.items(), key=lambda item: item[1].timestamp)
-    reason = f"it has no members, although jobs wait from offset {job.offset} of {partition} on"
-    return Stall(reason, max(0, cluster.now_ms - job.timestamp) / 1000)
+    timestamp, partition, offset = min(jobs)
+    reason = f"it has no members, although jobs wait from offset {offset} of {partition} on"
+    return Stall(reason, max(0, now_ms - timestamp) / 1000)
 
 
 def _unexplained_wait_ms(group: GroupSnapshot, retries: Retries, now_ms: int) -> int | None:
