@@ -3,12 +3,15 @@
 from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
+from threading import Lock
 from uuid import uuid4
 
 from wallets import Earned, Wallets, earn, open_wallets
 
 OUTBOX = Path("outbox")
 CASHBACK_PERCENT = 5
+
+_connecting = Lock()
 
 
 @dataclass
@@ -27,7 +30,9 @@ def send_receipt(payment: Payment) -> None:
 
 
 def pay_cashback(payment: Payment) -> None:
-    earn(_wallets(), payment.customer, Earned(payment.order_id, payment.cents * CASHBACK_PERCENT // 100))
+    with _connecting:  # All threads share one store.
+        wallets = _wallets()
+    earn(wallets, payment.customer, Earned(payment.order_id, payment.cents * CASHBACK_PERCENT // 100))
 
 
 @cache

@@ -43,10 +43,9 @@ def wait_for_results(shop: Shop, journal: Journal) -> Results:
 
 
 def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -> Results:
-    # A group that has lost all its rows stays, with zeros (docs/reference/sql.md).
-    revenue = "category, orders, cents FROM revenue WHERE (orders, cents) <> (0, 0)"
+    revenue = "category, orders, cents FROM revenue"
     if journal.is_query_changed:
-        revenue = "category, orders, cents, large FROM revenue_by_size WHERE (orders, cents, large) <> (0, 0, 0)"
+        revenue = "category, orders, cents, large FROM revenue_by_size"
     cashback = defaultdict(list)
     for customer, events in wallets.items():
         for event in events:
@@ -64,7 +63,7 @@ def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -
     return Results(
         captured=dict(captured),
         revenue={category: tuple(numbers) for category, *numbers in _select(shop, revenue)},
-        interest=dict(_select(shop, "category, clicks FROM interest WHERE clicks <> 0")),
+        interest=dict(_select(shop, "category, clicks FROM interest")),
         payments=dict(payments),
         receipts=read_receipts(shop),
         cashback=dict(cashback),
