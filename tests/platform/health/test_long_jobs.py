@@ -135,7 +135,7 @@ def test_a_thread_that_hangs_past_its_time_limit_is_named(tmp_path: Path) -> Non
                 until(lambda: "offset 1 of jobs-0 has been locked" in health(ottla, "1s"), "the finding")
             finally:
                 released.set()
-    assert calls == [0, 1, 2]
+    assert sorted(calls) == [0, 1, 2]  # A job whose thread does not start within the limit is retried later.
 
 
 def test_a_job_that_keeps_failing_is_named_after_its_handover(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
