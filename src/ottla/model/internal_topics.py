@@ -21,7 +21,7 @@ SNAPSHOTS_SUFFIX: Final = "-ottla-snapshots"
 
 INTERNAL_TOPICS: Final = frozenset((CONSUMER_OFFSETS, TRANSACTION_STATE, SHARE_GROUP_STATE))
 _SERVICE_TOPICS: Final = ("_schemas", "connect-configs", "connect-offsets", "connect-status")
-_BETWEEN_TASKS: Final = (
+_BETWEEN_TASKS_SUFFIX: Final = (
     r"repartition"
     # Those of a foreign-key join, also of one that has no name in Kafka Streams.
     r"|subscription-(?:registration|response)-topic"
@@ -37,13 +37,13 @@ def holds_platform_state(name: str) -> bool:
 
 def application_stem(name: str) -> str | None:
     """Return ``APP-NAME`` for an internal topic of a streams application or a SQL query, and otherwise None."""
-    match = re.fullmatch(rf"(.+)-(?:changelog|{_BETWEEN_TASKS})", name)
+    match = re.fullmatch(rf"(.+)-(?:changelog|{_BETWEEN_TASKS_SUFFIX})", name)
     return match[1] if match else None
 
 
 def is_repartition_topic(name: str) -> bool:
     """Return True for a topic between two tasks, whose records the application deletes once it has processed them."""
-    return re.fullmatch(rf".+-(?:{_BETWEEN_TASKS})", name) is not None
+    return re.fullmatch(rf".+-(?:{_BETWEEN_TASKS_SUFFIX})", name) is not None
 
 
 def is_status_topic(name: str) -> bool:
