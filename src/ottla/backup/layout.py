@@ -27,8 +27,6 @@ JOURNAL: Final = "journal"
 CHUNKS: Final = "chunks"
 SLICE_LISTS: Final = "slices"
 KEYS: Final = "keys"
-THROTTLED_REPLICAS: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
-"""Left by a reassignment. They name brokers of the source."""
 VERSION: Final = 2
 """An object has version 1 unless releases up to 0.4.0 would misread it: they refuse any other."""
 _ENTRY_NAME: Final = re.compile(rf"{JOURNAL}/([0-9]{{12}})\.json")

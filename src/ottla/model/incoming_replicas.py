@@ -1,10 +1,12 @@
-"""The broker setting in which the continuous balancer lists the replicas that it is moving to that broker."""
+"""The settings that list moving replicas: a topic's throttled ones, and those that the balancer moves to a broker."""
 
 from collections.abc import Iterable, Iterator
 from typing import Final, NamedTuple
 
 from ottla.model.ids import TopicPartition
 
+THROTTLED_REPLICAS: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
+"""A reassignment sets these on a topic, and removes them at its end. They name brokers of that cluster."""
 INCOMING: Final = "ottla.balancer.incoming.replicas"
 
 

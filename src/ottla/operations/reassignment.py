@@ -14,6 +14,7 @@ import msgspec
 from ottla.balancing.cluster import Reason
 from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, ErrorCode, KafkaError, Reassignment
 from ottla.model import TopicPartition
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.operations.errors import Warn, raise_first
 from ottla.operations.partitions import ClusterSnapshot, moves_in_progress
 from ottla.operations.reassignment_plan import Plan
@@ -22,7 +23,6 @@ from ottla.settings.properties import decode_marked
 from ottla.wire.balancer import BalancerStatus
 
 RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
-THROTTLED: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
 Changes = dict[ConfigResource, dict[str, str | ConfigChange | None]]
 Settings = dict[ConfigResource, dict[str, str]]
 
@@ -116,7 +116,7 @@ async def is_throttling(admin: Admin, moves: Mapping[TopicPartition, Reassignmen
     """Return True if Kafka's throttle covers any of these moves. The continuous balancer may move other replicas of the
     same topics, with a throttle of its own."""
     topics = {ConfigResource("topic", partition.topic) for partition in moves}
-    described = await admin.describe_configs(topics, names=THROTTLED) if topics else {}
+    described = await admin.describe_configs(topics, names=THROTTLED_REPLICAS) if topics else {}
     listed = {
         resource.name: {_plain(replica) for entry in entries for replica in (entry.value or "").split(",")}
         for resource, entries in described.items()
@@ -148,7 +148,7 @@ async def throttles(admin: Admin) -> Changes:
 async def throttled_replicas(admin: Admin) -> Settings:
     """Return the lists of throttled replicas that topics have."""
     topics = [ConfigResource("topic", topic.name) for topic in await admin.list_topics(internal=True)]
-    return _own(await admin.describe_configs(topics, names=THROTTLED), "topic") if topics else {}
+    return _own(await admin.describe_configs(topics, names=THROTTLED_REPLICAS), "topic") if topics else {}
 
 
 async def throttle_rates(admin: Admin) -> Settings:
@@ -227,6 +227,6 @@ def _throttle(picture: ClusterSnapshot, plan: Plan, rate: int) -> Changes:
     for topic, senders in sending.items():
         changes[ConfigResource("topic", topic)] = {
             name: ConfigChange("append", ",".join(replicas))
-            for name, replicas in zip(THROTTLED, (senders, receiving[topic]), strict=True)
+            for name, replicas in zip(THROTTLED_REPLICAS, (senders, receiving[topic]), strict=True)
         }
     return changes

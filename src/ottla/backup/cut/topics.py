@@ -16,9 +16,10 @@ from ottla.backup.cut.jobs import Jobs
 from ottla.backup.cut.survey import Survey
 from ottla.backup.cut.target import Target, partitions_of, with_topics
 from ottla.backup.deviations import Cause
-from ottla.backup.layout import THROTTLED_REPLICAS, PartitionState, Point, TopicOffsets, TopicState
+from ottla.backup.layout import PartitionState, Point, TopicOffsets, TopicState
 from ottla.backup.trimmed_topics import is_trimmed_by_its_reader
 from ottla.model import TopicPartition
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.model.internal_topics import CONSUMER_OFFSETS, INTERNAL_TOPICS
 from ottla.services.state_topics import is_state_topic
 

@@ -10,7 +10,7 @@ from collections.abc import Collection, Mapping, Sequence
 from fnmatch import fnmatchcase
 from typing import Final
 
-from ottla.backup.layout import THROTTLED_REPLICAS, TopicState
+from ottla.backup.layout import TopicState
 from ottla.backup.restore.broker_settings import BrokerSettings
 from ottla.backup.restore.logs import WrittenLog
 from ottla.config.broker import BrokerConfig
@@ -19,6 +19,7 @@ from ottla.config.groups.checks import check_group_settings
 from ottla.config.key import ConfigError, Effect, is_default_value
 from ottla.config.log import LogConfig, effective_topic_values
 from ottla.metadata.controller.configs import MIN_ISR
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.model.internal_topics import INTERNAL_TOPICS
 from ottla.operations.findings import shown_names
 from ottla.operations.tiered_topics import ENABLE

@@ -3,13 +3,14 @@
 from collections.abc import Collection, Mapping, Sequence
 from typing import Final
 
-from ottla.backup.layout import THROTTLED_REPLICAS, TopicState
+from ottla.backup.layout import TopicState
 from ottla.backup.restore.logs import WrittenLog
 from ottla.backup.restore.settings import exceeded_limits
 from ottla.backup.topic_restore.survey import PartitionSurvey
 from ottla.config.definitions import topic_keys
 from ottla.config.log import LogConfig
 from ottla.metadata.controller.configs import MIN_ISR
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 
 _INT_MAX: Final = str(2**31 - 1)
 _LONG_MAX: Final = str(2**63 - 1)

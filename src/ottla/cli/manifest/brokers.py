@@ -12,6 +12,7 @@ from ottla.cli.manifest.difference import QuotaUpdate, TopicUpdate
 from ottla.cli.manifest.model import Manifest, QuotaEntity, Settings, Topic
 from ottla.client import Admin, ConfigResource, ErrorCode, KafkaError, TopicMetadata
 from ottla.model.counts import count_text
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.model.internal_topics import application_stem
 from ottla.operations import acls
 from ottla.operations.changes.backlogs import backlog_warnings
@@ -48,7 +49,7 @@ class Brokers:
         if state := [name for name in self._metadata if name[0] != "_" and application_stem(name)]:
             findings.warnings.append(f"left out as the state of streams applications: {shown_names(state)}")
         for name, topic in topics.items():
-            config = {key: value for key, value in topic.config.items() if key not in difference.THROTTLES}
+            config = {key: value for key, value in topic.config.items() if key not in THROTTLED_REPLICAS}
             topics[name] = replace(topic, config=config)
         groups = await self._settings("group", await self._configured_groups(findings))
         cluster_acls = await self._acls()

@@ -16,14 +16,13 @@ from ottla.cli.manifest.model import DEFAULT_ENTITY, Manifest, QuotaEntity, Sett
 from ottla.masking.names import HIDDEN
 from ottla.masking.settings import masked_settings
 from ottla.model.counts import count_text
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.model.internal_topics import application_stem, holds_platform_state, is_unannounced
 from ottla.operations.changes.units import with_readable
 from ottla.services.state_topics import is_state_topic
 from ottla.settings.references import with_references_shown
 from ottla.wire.dead_letters import TOPIC_ENABLE
 
-THROTTLES: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
-"""A reassignment sets these on a topic, and removes them at its end."""
 SET_BY_THE_PLATFORM: Final = {"min.insync.replicas": "2", TOPIC_ENABLE: "true"}
 """A topic gets these without being asked: from the controller if it has three replicas, and from the workers whose dead
 letters it takes. A reset would leave it less safe than a new topic of the same file."""
@@ -214,7 +213,7 @@ def changed_settings(declared: Settings, live: Settings, types: Types) -> dict[s
         for name, value in declared.items()
         if name not in live or _parsed(value, types.get(name)) != _parsed(live[name], types.get(name))
     }
-    return changes | {name: None for name in live if name not in declared and name not in THROTTLES}
+    return changes | {name: None for name in live if name not in declared and name not in THROTTLED_REPLICAS}
 
 
 def number_text(value: float) -> str:

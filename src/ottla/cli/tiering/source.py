@@ -12,6 +12,7 @@ from ottla.cli.output.printing import moment, size_text
 from ottla.cli.tiering.segments import StoredSegment
 from ottla.model import TopicIdPartition, Uuid
 from ottla.model.counts import count_text
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.operations.errors import OperationError, Warn
 from ottla.operations.findings import shown_names
 from ottla.records.crc import crc32c
@@ -41,7 +42,6 @@ from ottla.tiering.layout import (
 from ottla.tiering.restore import RestoredLog, plan_restore
 
 REQUESTS_IN_FLIGHT: Final = 16
-OF_THE_OLD_CLUSTER: Final = ("leader.replication.throttled.replicas", "follower.replication.throttled.replicas")
 
 T = TypeVar("T")
 ItemT = TypeVar("ItemT")
@@ -98,7 +98,7 @@ class Source(Struct, frozen=True, kw_only=True):
             name=name,
             topic_id=source_id,
             origin=history.origin or _before_takeovers(latest.origin),
-            configs={key: value for key, value in latest.configs.items() if key not in OF_THE_OLD_CLUSTER},
+            configs={key: value for key, value in latest.configs.items() if key not in THROTTLED_REPLICAS},
             logs=[logs.get(index) or plan_restore((), 0) for index in range(max(latest.partitions, max(logs) + 1))],
         )
 

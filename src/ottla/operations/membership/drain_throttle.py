@@ -10,10 +10,11 @@ from collections.abc import Collection
 from typing import Final
 
 from ottla.client import Admin, ConfigChange, ConfigResource
+from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.operations import reassignment
 from ottla.operations.errors import Warn
 from ottla.operations.partitions import ClusterSnapshot, moves_in_progress
-from ottla.operations.reassignment import RATES, THROTTLED, Changes
+from ottla.operations.reassignment import RATES, Changes
 from ottla.operations.reassignment_plan import Plan
 from ottla.settings.values import parse_list
 
@@ -37,7 +38,7 @@ class DrainThrottle:
             senders = snapshot.partitions[partition].replicas
             receivers = [replica for replica in replicas if replica not in senders]
             brokers.update(senders, receivers)
-            for name, listed in zip(THROTTLED, (senders, receivers), strict=True):
+            for name, listed in zip(THROTTLED_REPLICAS, (senders, receivers), strict=True):
                 setting = ConfigResource("topic", partition.topic), name
                 added[setting] += [_entry(partition.partition, broker) for broker in listed]
         lists = await self._lists()
