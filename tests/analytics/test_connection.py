@@ -16,6 +16,8 @@ from analytics.logs import moment, wait_until
 from ottla.analytics import AnalyticsError, connect
 from ottla.analytics.database import RELEASE
 from ottla.analytics.engines import uses_private_interfaces
+from ottla.analytics.scans.execution import Execution
+from ottla.analytics.scans.reader import Reader
 from ottla.client.sync import Producer
 from ottla.model.resources import Resources
 
@@ -244,6 +246,18 @@ def test_it_works_in_an_event_loop_and_ends_with_its_last_reference(ottla_bootst
     directory = asyncio.run(cell())
     gc.collect()
     wait_until(lambda: not directory.exists())
+
+
+def test_the_garbage_collector_may_drop_a_scan_in_any_thread(connection, topic):
+    cluster = connection._session.cluster
+    execution = Execution(cluster)
+    snapshot = execution.request(cluster.snapshot(topic))
+    reader = Reader(execution, snapshot, snapshot.ranges)
+    batches = reader.batches()
+    with execution.cleanup:
+        next(batches)
+        cluster.portal.call(batches.close)
+    assert reader._consumer is None
 
 
 def test_a_sandbox_reads_topics_and_no_files(ottla_bootstrap, topic, tmp_path, monkeypatch):

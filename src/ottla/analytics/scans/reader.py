@@ -88,11 +88,10 @@ class Reader:
         """Yield the batches of each partition in order. The partitions are interleaved."""
         self._execution.cleanup.callback(self.close)
         self._execution.record_progress(expected=sum(map(len, self._remaining.values())))
-        try:
-            while self._remaining and (fetched := self._execution.request(self._fetch())) is not None:
-                yield from self._open(fetched)
-        finally:
-            self.close()
+        while self._remaining and (fetched := self._execution.request(self._fetch())) is not None:
+            yield from self._open(fetched)
+        # The garbage collector would run a `finally` in any thread, even while the connection closes.
+        self.close()
 
     def sample(self) -> list[RecordBatch]:
         """Return the first and the last records of the ranges, in an order that does not depend on the fetches."""
