@@ -233,6 +233,8 @@ def service_secrets(name: str, urls: dict[str, str], password: str, ca_file: str
     registry = {"schema.registry.url": own["registry"], "schema.registry.ssl.truststore.location": ca_file}
     if name == "sql":
         return registry | {"ksql.connect.url": own["connect"]}
+    if name == "rest":
+        return registry
     return registry | {"ottla.console.connect.url": own["connect"], "ottla.console.sql.url": own["sql"]}
 
 
