@@ -10,7 +10,7 @@ CREATE TABLE sales AS
 CREATE TABLE revenue WITH (KAFKA_TOPIC='revenue', KEY_FORMAT='KAFKA', VALUE_FORMAT='AVRO') AS
   SELECT category, COUNT(*) AS `orders`, SUM(cents) AS `cents` FROM sales GROUP BY category HAVING COUNT(*) > 0;
 
--- A browser that gets no response sends its click again, so only the first with each id counts.
+-- A browser that gets no response sends its click again, so only the first with each id counts. All ids are kept.
 CREATE STREAM clicks (id STRING, sku STRING) WITH (KAFKA_TOPIC='shop.clicks', VALUE_FORMAT='AVRO');
 CREATE TABLE views AS
   SELECT sku, COUNT(*) AS clicks FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY id) AS n FROM clicks)

@@ -1,12 +1,13 @@
 """Each customer's wallet is a history of events. No two purchases can spend the same money.
 
-usage: python wallets.py CUSTOMER          prints the balance
-       python wallets.py CUSTOMER CENTS    spends that much first
+usage: python wallets.py CUSTOMER                   prints the balance
+       python wallets.py CUSTOMER PURCHASE CENTS    spends that much first
 """
 
 import json
 import os
 import sys
+from contextlib import suppress
 from dataclasses import dataclass
 from uuid import uuid4
 
@@ -41,40 +42,39 @@ def balance(events: list[Earned | Spent]) -> int:
 
 def earn(wallets: Wallets, customer: str, earned: Earned) -> None:
     """Credit an order once, however often this is called."""
-    while True:
-        history = wallets.load(customer)
-        if any(isinstance(event, Earned) and event.order_id == earned.order_id for event in history.events):
-            return
-        if _append(wallets, customer, earned, history.version):
-            return
+    _append_once(wallets, customer, earned, f"order-{earned.order_id}")
 
 
-def spend(wallets: Wallets, customer: str, cents: int) -> bool:
-    """Take money from a wallet. Return False if it has too little."""
+def spend(wallets: Wallets, customer: str, cents: int, *, purchase_id: str | None = None) -> bool:
+    """Take money from a wallet. Return False if it has too little.
+
+    After an exception or a crash the money may have been taken. Repeat the call with the same `purchase_id`, which is
+    charged once. Without an id, each call is another purchase.
+    """
+    if cents <= 0:
+        raise ValueError(f"cannot spend {cents} cents")
+    return _append_once(wallets, customer, Spent(cents), f"purchase-{purchase_id or uuid4()}")
+
+
+def _append_once(wallets: Wallets, customer: str, event: Earned | Spent, event_id: str) -> bool:
+    """Return True when the wallet has the event, and False if the event would overdraw it."""
     while True:
         history = wallets.load(customer)
-        if cents > balance(history.events):
+        if any(recorded.id == event_id for recorded in history.recorded):
+            return True
+        if isinstance(event, Spent) and event.cents > balance(history.events):
             return False
-        if _append(wallets, customer, Spent(cents), history.version):
+        # Another writer was first, or the response was lost. Either way, the next load shows what to do.
+        with suppress(ConflictError, OutcomeUnknownError):
+            wallets.append(customer, [NewEvent(event, id=event_id)], expected=history.version)
             return True
 
 
-def _append(wallets: Wallets, customer: str, event: Earned | Spent, version: int) -> bool:
-    """Return False if the wallet has changed since that version, so that the caller must decide again."""
-    events = [NewEvent(event, id=str(uuid4()))]
-    while True:
-        try:
-            wallets.append(customer, events, expected=version)
-        except ConflictError:
-            return False
-        except OutcomeUnknownError:
-            continue  # With its id, the event is written at most once.
-        return True
-
-
 if __name__ == "__main__":
-    name, *amount = sys.argv[1:] or sys.exit(__doc__)
+    if len(sys.argv) not in (2, 4):
+        sys.exit(__doc__)
+    name, *purchase = sys.argv[1:]
     with open_wallets() as store:
-        if amount and not spend(store, name, int(amount[0])):
+        if purchase and not spend(store, name, int(purchase[1]), purchase_id=purchase[0]):
             print("refused")
         print(f"{name} has {balance(store.load(name).events)} cents")

@@ -22,7 +22,10 @@ class Payment:
 
 
 def send_receipt(payment: Payment) -> None:
-    """Put a receipt into the directory that stands in for a mail server."""
+    """Put a receipt into the directory that stands in for a mail server.
+
+    A repeated job replaces its own file. With a real mail service, pass the order's id as the idempotency key.
+    """
     OUTBOX.mkdir(exist_ok=True)
     draft = OUTBOX / f".{uuid4()}"
     draft.write_text(f"{payment.customer} has paid {payment.cents} cents for order {payment.order_id}\n", "utf-8")
