@@ -198,7 +198,7 @@ READERS: Mapping[str, tuple[str, ...]] = {
     "docs/connect/iceberg.md": ("tests/connect/iceberg/test_iceberg_changes.py",),
     "docs/reference/change-data-capture.md": ("tests/connect/postgres_cdc/test_publications.py",),
     "docs/start/tour.md": ("tests/platform/test_tour.py", "tests/cluster/test_story_with_lost_disk.py"),
-    "README.md": ("tests/docs/*",),
+    "README.md": ("tests/docs/*", "tests/unit/test_published_docs.py"),
     "examples/*": ("tests/docs/*",),
     "examples/shop/*": ("tests/scenarios/test_shop.py",),
     "mkdocs.yml": ("tests/docs/*",),

@@ -121,6 +121,7 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - run: python3 tools/published_docs.py package "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"
       # Configured in pyproject.toml.
       - uses: pypa/cibuildwheel@v4.4.0
       - uses: actions/upload-artifact@v5
@@ -140,6 +141,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - run: python3 tools/published_docs.py package "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"
       - run: pipx run build
         env:
           OTTLA_PURE: "1"

@@ -72,6 +72,7 @@ jobs:
       - uses: actions/setup-python@v6
         with:
           python-version: "3.11"
+      - run: python3 tools/published_docs.py site "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"
       - run: pip install '.[docs]' && mkdocs build
         env:
           OTTLA_PURE: "1"
