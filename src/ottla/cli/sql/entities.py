@@ -101,7 +101,8 @@ def _message(entity: Entity) -> str | None:
 
 
 def _queries(queries: Sequence[Entity], output: str) -> None:
-    _listed(queries, {"ID": "id", "TYPE": "queryType", "STATE": "state", "QUERY": "queryString"}, output)
+    rows = [[query.get("id"), query.get("queryType"), query.get("state"), _statement(query)] for query in queries]
+    _table(["ID", "TYPE", "STATE", "QUERY"], rows, output)
     for query in queries:
         if query.get("state") == "ERROR":
             _line(f"{query['id']}: {cell_text(query.get('failure'))}")
@@ -109,6 +110,11 @@ def _queries(queries: Sequence[Entity], output: str) -> None:
             _line(f"{query['id']}: last error: {query['failure']}")
         for line in _remarks(query):
             _line(f"{query['id']}: {line}")
+
+
+def _statement(query: Entity) -> str:
+    """Return the statement of a query on one line."""
+    return " ".join(line.strip() for line in (query.get("queryString") or "").splitlines())
 
 
 def _remarks(query: Entity) -> list[str]:

@@ -142,6 +142,12 @@ def test_the_errors_of_failed_and_of_running_queries_are_shown(capfdbinary: pyte
     assert capfdbinary.readouterr().out.decode().splitlines()[-2:] == ["A: no topic", "B: last error: timeout"]
 
 
+def test_a_query_of_several_lines_is_listed_on_one(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
+    query = {"id": "A", "queryType": "PUSH", "state": "RUNNING", "queryString": "SELECT 'a  b'\r\n\tFROM s;"}
+    show_entity({"@type": "queries", "queries": [query]}, "table")
+    assert capfdbinary.readouterr().out.decode().splitlines()[1] == "A   PUSH  RUNNING  SELECT 'a  b' FROM s;"
+
+
 def test_a_message_keeps_its_lines_and_no_other_control_character(capfdbinary: pytest.CaptureFixture[bytes]) -> None:
     show_entity({"@type": "currentStatus", "commandStatus": {"message": "Recomputing A.\nA \x1b moves."}}, "table")
     assert capfdbinary.readouterr().out.decode().splitlines() == ["Recomputing A.", "A \\x1b moves."]
