@@ -57,6 +57,11 @@ def _next_steps(report: "Report") -> list[str]:
         )
     if report.paused_connectors:
         steps.append(
+            "A sink's target keeps what was written after the restored moment, unless it is a copy of change events "
+            "that the sink rebuilds. If the topics have all its rows, as for a SQL table, and this is no drill, empty "
+            "the target and run `ottla connect offsets NAME --reset`."
+        )
+        steps.append(
             "Unless this is a drill, resume each connector: `ottla connect resume NAME`. It uses the same databases, "
             "slots and buckets as in the source."
         )

@@ -6,7 +6,7 @@ from ottla.backup.restore.report import Report
 from ottla.cli.output.restore_report import print_report
 
 
-def report_with(*, acls: int) -> Report:
+def report_with(*, acls: int = 0, connectors: tuple[str, ...] = ()) -> Report:
     return Report(
         directory="/srv/restored",
         moment_ms=0,
@@ -19,7 +19,7 @@ def report_with(*, acls: int) -> Report:
         group_offsets=0,
         acls=acls,
         quotas=0,
-        paused_connectors=(),
+        paused_connectors=connectors,
         retention_held={},
         start_options=(),
         omissions=(),
@@ -42,3 +42,14 @@ def test_a_report_without_acls_has_no_advice_on_security(capsys: pytest.CaptureF
     printed = capsys.readouterr().out
     assert "Start the cluster" in printed
     assert "--secure" not in printed
+
+
+def test_a_report_with_connectors_says_that_their_targets_keep_later_records(
+    capsys: pytest.CaptureFixture[str],
+) -> None:
+    print_report(report_with())
+    assert "sink" not in capsys.readouterr().out
+    print_report(report_with(connectors=("reports",)))
+    printed = capsys.readouterr().out
+    assert "keeps what was written after the restored moment" in printed
+    assert printed.index("`ottla connect offsets NAME --reset`") < printed.index("resume each connector")
