@@ -6,7 +6,7 @@ that. A size is about that of the value as JSON or as objects: ``_VALUE_SIZE`` f
 names.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from functools import cache
 from io import BytesIO
 from math import inf
@@ -22,6 +22,8 @@ SIZE_ALLOWED: Final = 4 * 1024 * 1024
 """Of any value."""
 SIZE_PER_BYTE: Final = 128
 """What each byte of its payload allows in addition."""
+BLOCK_VALUE_SIZE_MAX: Final = 64 * 1024 * 1024
+"""Of a value in a file. A block is decompressed, so its length says little about what was stored."""
 _VALUE_SIZE: Final = 16
 _BYTES_MIN: Final = {"null": 0, "float": 4, "double": 8}
 
@@ -33,24 +35,73 @@ class _Cost(NamedTuple):
     bytes_min: int
 
 
+class _Bound(NamedTuple):
+    """No value of a schema is larger than ``size``, plus ``per_byte`` for each of its bytes."""
+
+    size: float
+    per_byte: float
+
+    def of(self, length: int) -> float:
+        return inf if self.per_byte == inf else self.size + self.per_byte * length
+
+
 def with_bounded_expansion(schema: AvroSchema, decode: Callable[[bytes], T]) -> Callable[[bytes], T]:
     """Return ``decode``, or a function that first raises ``ValueError`` for a payload that expands too much."""
-    safe_length = _safe_length(schema)
+    safe_length = _safe_length(_bound(schema))
     if safe_length == inf:
         return decode
     own_size = cache(_own_size)
 
     def decode_bounded(payload: bytes) -> T:
         if len(payload) >= safe_length:
-            _Meter(payload, own_size).skip(schema)
+            _Meter(BytesIO(payload), _size_allowed(len(payload)), own_size).skip(schema)
         return decode(payload)
 
     return decode_bounded
 
 
-def _safe_length(schema: AvroSchema) -> float:
-    """Return the length below which no payload needs to be measured."""
+def bounded_block_reader(
+    schema: AvroSchema, read: Callable[[BytesIO], T]
+) -> Callable[[bytes, int], Iterator[tuple[T, int]]]:
+    """Return what yields a number of consecutive values, each with an upper bound of its size and its bytes.
 
+    That raises ``ValueError`` before ``read`` gets a value that expands too much.
+    """
+    bound = _bound(schema)
+    own_size = cache(_own_size)
+
+    def read_block(block: bytes, count: int) -> Iterator[tuple[T, int]]:
+        size_max = min(_size_allowed(len(block)), BLOCK_VALUE_SIZE_MAX)
+        is_safe = bound.of(len(block)) <= size_max
+        stream = BytesIO(block)
+        for _ in range(count):
+            start = stream.tell()
+            if is_safe:
+                value = read(stream)
+                size = int(bound.of(stream.tell() - start))
+            else:
+                meter = _Meter(stream, size_max, own_size)
+                meter.skip(schema)
+                stream.seek(start)
+                value = read(stream)
+                size = meter.size
+            yield value, size + stream.tell() - start
+
+    return read_block
+
+
+def _size_allowed(length: int) -> int:
+    return SIZE_ALLOWED + SIZE_PER_BYTE * length
+
+
+def _safe_length(bound: _Bound) -> float:
+    """Return the length below which no payload needs to be measured."""
+    if bound.size > SIZE_ALLOWED:
+        return 0
+    return inf if bound.per_byte <= 2 * SIZE_PER_BYTE else (SIZE_ALLOWED - bound.size) / bound.per_byte
+
+
+def _bound(schema: AvroSchema) -> _Bound:
     @cache
     def cost_of(part: AvroSchema) -> _Cost:
         if part.kind not in ("record", "error"):
@@ -65,19 +116,16 @@ def _safe_length(schema: AvroSchema) -> float:
         return size / bytes_min if bytes_min else inf
 
     try:
-        room = SIZE_ALLOWED - cost_of(schema).size
+        size = cost_of(schema).size
         ratios = [
             size_per_byte(part, container)
             for container in all_types(schema)
             for part in (container.branches if container.items is None else [container.items])
         ]
     except RecursionError:  # A record that has itself as a field, or a very long chain of them.
-        return 0
-    if room < 0:
-        return 0
-    highest = max(ratios, default=0)
+        return _Bound(inf, inf)
     # The byte of an index counts for its branch, and again for the part that has the union.
-    return inf if highest <= SIZE_PER_BYTE else room / (2 * highest)
+    return _Bound(size, 2 * max(ratios, default=0))
 
 
 def _own_size(schema: AvroSchema) -> int:
@@ -89,14 +137,14 @@ def _own_size(schema: AvroSchema) -> int:
 class _Meter:
     """Raises whatever malformed bytes lead to, as the decoders do."""
 
-    def __init__(self, payload: bytes, own_size: Callable[[AvroSchema], int]) -> None:
-        self._decoder: Any = BinaryDecoder(BytesIO(payload))  # type: ignore[no-untyped-call]
+    def __init__(self, stream: BytesIO, size_max: int, own_size: Callable[[AvroSchema], int]) -> None:
+        self.size = 0
+        self._decoder: Any = BinaryDecoder(stream)  # type: ignore[no-untyped-call]
         self._own_size = own_size
-        self._size = 0
-        self._size_max = SIZE_ALLOWED + SIZE_PER_BYTE * len(payload)
+        self._size_max = size_max
 
     def skip(self, schema: AvroSchema) -> None:
-        self._size += self._own_size(schema)
+        self.size += self._own_size(schema)
         self._require_room(0)
         match schema.kind:
             case "record" | "error":
@@ -124,5 +172,5 @@ class _Meter:
                 self.skip(schema.inner)
 
     def _require_room(self, size: int) -> None:
-        if self._size + size > self._size_max:
+        if self.size + size > self._size_max:
             raise ValueError(f"the value expands to more than {self._size_max} bytes")

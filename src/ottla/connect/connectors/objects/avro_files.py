@@ -10,7 +10,6 @@ import os
 import zlib
 from collections.abc import Callable, Iterable, Iterator, Mapping
 from functools import partial
-from io import BytesIO
 from mmap import mmap
 from typing import IO, Any, Final
 
@@ -21,6 +20,7 @@ from ottla.formats.avro_schema import parse_avro
 from ottla.formats.types.avro import avro_value_reader
 from ottla.formats.types.model import DataType
 from ottla.formats.types.registered import schema_type
+from ottla.formats.values.avro_expansion import bounded_block_reader
 from ottla.formats.values.avro_layout import fastavro_schema
 
 BLOCK_BYTES_MAX: Final = 128 << 20
@@ -54,14 +54,16 @@ def write_avro(schema: str, codec: str, blocks: Iterable[tuple[int, bytes]], fil
         file.write(marker)
 
 
-def read_avro(file: IO[bytes]) -> Iterator[tuple[Any, DataType]]:
-    """Yield the values of a file, each with its schema. Raises ``ValueError`` or what the decoders raise."""
+def read_avro(file: IO[bytes]) -> Iterator[tuple[Any, DataType, int]]:
+    """Yield the values of a file, each with its schema and its size. Raises ``ValueError`` or what decoders raise."""
     if file.read(len(_MAGIC)) != _MAGIC:
         raise ValueError("it is not an Avro object container file")
     metadata: Any = schemaless_reader(file, _METADATA, None)
     text, codec = metadata["avro.schema"].decode(), metadata.get("avro.codec", b"null").decode()
     marker, schema = file.read(_MARKER_BYTES), schema_type("AVRO", text, {})
-    parsed, convert = fastavro_schema(parse_avro(text, check_names=False)), avro_value_reader(schema)
+    declared = parse_avro(text, check_names=False)
+    parsed, convert = fastavro_schema(declared), avro_value_reader(schema)
+    read_block = bounded_block_reader(declared, lambda stream: schemaless_reader(stream, parsed, None))
     while file.read(1):
         file.seek(-1, os.SEEK_CUR)
         counts: list[Any] = [schemaless_reader(file, "long", None) for _ in range(2)]
@@ -71,9 +73,8 @@ def read_avro(file: IO[bytes]) -> Iterator[tuple[Any, DataType]]:
         data = file.read(size)
         if file.read(_MARKER_BYTES) != marker:
             raise ValueError("a block does not end with the file's sync marker")
-        block = BytesIO(_decompressed(codec, data))
-        for _ in range(records):
-            yield convert(schemaless_reader(block, parsed, None)), schema
+        for value, value_size in read_block(_decompressed(codec, data), records):
+            yield convert(value), schema, value_size
 
 
 def _decompressed(codec: str, data: bytes) -> bytes:

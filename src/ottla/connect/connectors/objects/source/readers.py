@@ -39,6 +39,8 @@ class Item(NamedTuple):
     data: bytes | None = None
     is_rest: bool = False
     """Whether it stands for all remaining parts of the object."""
+    size: int = 0
+    """Roughly the memory that it takes."""
 
 
 def read_items(bucket: Bucket, stored: StoredObject, form: str, config: Values) -> Iterator[Item]:
@@ -64,7 +66,8 @@ def _items(file: IO[bytes], form: str, config: Values, *, is_compressed: bool) -
     if form == "AvroFormat":
         from ottla.connect.connectors.objects.avro_files import read_avro  # noqa: PLC0415 - slow
 
-        return (Item(number, *typed) for number, typed in enumerate(read_avro(file), 1))
+        values = enumerate(read_avro(file), 1)
+        return (Item(number, value, schema, size=size) for number, (value, schema, size) in values)
     if form == "ParquetFormat":
         from ottla.connect.connectors.objects.parquet import read_parquet  # noqa: PLC0415 - needs an extra
 
@@ -88,9 +91,9 @@ def _decoded(records: Iterator[Line], decode: Callable[[bytes], tuple[Any, DataT
         try:
             if len(data) > RECORD_BYTES_MAX:
                 raise ValueError(f"the record is longer than {RECORD_BYTES_MAX} bytes")
-            yield Item(line, *decode(data), data=data)
+            yield Item(line, *decode(data), data=data, size=len(data))
         except (ValueError, TypeError, RecursionError) as error:
-            yield Item(line, error=error, data=data)
+            yield Item(line, error=error, data=data, size=len(data))
 
 
 def _text_lines(file: IO[bytes]) -> Iterator[Line]:

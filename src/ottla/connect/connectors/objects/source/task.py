@@ -90,7 +90,7 @@ class ObjectSourceTask(SourceTask):
                     if not self._deliver(work, row, records):
                         self._held = row
                         break
-                    self._poll_bytes += sum(len(item.data or b"") for item in row.values())
+                    self._poll_bytes += sum(item.size for item in row.values())
                 self._position += 1
             return False
         finally:
