@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from ottla.model.counts import count_text
 from ottla.monitoring.acknowledgements import Acknowledgements, total_drops, unacknowledged
-from ottla.monitoring.jobs import Drops, JobStatus
+from ottla.monitoring.jobs import UNKNOWN_SECONDS, Drops, JobStatus
 from ottla.monitoring.kinds import JobKind
 from ottla.operations.applications.loss_counts import ERASED, erasure_warning
 from ottla.operations.findings import DROPPED_RECORDS, ok, problem, shown_names, warning
@@ -66,8 +66,8 @@ def _fault(kind: JobKind, parts: list[JobStatus], stall_seconds: float, url: str
         return problem(kind.check, finding, _next_step(kind, next_step, name, url))
     stalled = [part for part in parts if part.stall is not None and part.stall.has_lasted(stall_seconds)]
     if stalled and (stall := stalled[0].stall) is not None:
-        finding = f"{kind.noun} {name} is stalled{_where(stalled, parts)}, for {_duration(stall.seconds)}"
-        finding += f": {_short(stall.reason)}"
+        duration = "an unknown time" if stall.seconds == UNKNOWN_SECONDS else _duration(stall.seconds)
+        finding = f"{kind.noun} {name} is stalled{_where(stalled, parts)}, for {duration}: {_short(stall.reason)}"
         return problem(kind.check, finding, _next_step(kind, kind.after_stall, name, url))
     if warned := [part for part in parts if part.all_warnings(stall_seconds)]:
         reasons = "; ".join(warned[0].all_warnings(stall_seconds))

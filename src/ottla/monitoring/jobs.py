@@ -5,6 +5,7 @@ facts.
 """
 
 from collections.abc import Iterable
+from math import inf
 from typing import Final, Literal, Self
 
 from msgspec import Struct
@@ -13,6 +14,8 @@ from ottla.runtime.metrics import Exposition
 
 STALL_SECONDS: Final = 60.0
 """By default, a job is stalled if it has been unable to work for so long."""
+UNKNOWN_SECONDS: Final = inf
+"""The age of records whose timestamps a check cannot read. They are reported whatever its threshold is."""
 SQL_PROTOCOL_TYPE: Final = "ksql"
 """Of the group in which SQL servers are members while they have persistent queries."""
 

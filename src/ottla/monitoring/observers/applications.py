@@ -16,7 +16,7 @@ from ottla.client._internal import ClusterSnapshot, Position
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
 from ottla.monitoring.discovery import QUERY_GROUP
-from ottla.monitoring.jobs import STALL_SECONDS, Drops, JobStatus, Stall
+from ottla.monitoring.jobs import UNKNOWN_SECONDS, Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.operations.applications.loss_counts import committed_losses, is_committed_by_task
 from ottla.operations.applications.reports import FAILURE_KEY, Failure, InstanceReport, status_topic
@@ -106,7 +106,7 @@ def _unattended_backlog(snapshot: ClusterSnapshot, offsets: Mapping[TopicPartiti
     if not backlog:
         return None
     reason = f"no instance is running, and its inputs have a backlog of {count_text(backlog, 'offset')}"
-    return Stall(reason, max(ages_seconds, default=STALL_SECONDS))
+    return Stall(reason, max(ages_seconds, default=UNKNOWN_SECONDS))
 
 
 def _decode(value: bytes | None, kind: type[T]) -> T | None:

@@ -12,7 +12,7 @@ from ottla.client._internal import ClusterSnapshot, GroupSnapshot, Position, rea
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
 from ottla.model.delays import Retry, is_retry_topic
-from ottla.monitoring.jobs import STALL_SECONDS, Drops, JobStatus, Stall
+from ottla.monitoring.jobs import UNKNOWN_SECONDS, Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.monitoring.observers.deleted_offsets import REASON, Gaps, current_gaps, known_gaps, log_name
 from ottla.wire.share_losses import NO_LOSSES, ShareLosses
@@ -154,7 +154,7 @@ def wait_without_members(snapshot: ClusterSnapshot, name: str, now_ms: int) -> S
     """Return the age of the oldest job. Brokers time only the waits of groups that have members."""
     group = snapshot.groups[name]
     # Without Read on a topic there are no timestamps, and its backlog must be reported all the same.
-    unknown_ms = now_ms - round(1000 * STALL_SECONDS)
+    unknown_ms = now_ms - 1000 * UNKNOWN_SECONDS
     jobs = []
     for partition, offset in group.offsets.items():
         # A stored retry may not be due.
