@@ -8,8 +8,9 @@ from unittest.mock import Mock
 import duckdb
 import pytest
 
-from ottla.analytics import catalog, connect, database, result
+from ottla.analytics import BadRecordError, catalog, connect, database, result
 from ottla.analytics.scans import scan, table
+from ottla.analytics.scans.late_topics import SharedLateTopics
 from ottla.cli.query.runner import _print
 from ottla.client.sync import Producer
 from ottla.console.standard_sql import process
@@ -87,6 +88,24 @@ def test_the_console_shows_only_the_run_with_all_columns(db, topic, expected, mo
     answer = process._answer(db.sql(QUERY.replace("events", topic)), [])
     assert (answer.columns, answer.warnings) == (["n", "amount", "error"], [])
     assert [tuple(json.loads(bytes(row))) for row in answer.rows] == expected(QUERY)
+
+
+def test_after_a_late_record_a_long_result_begins_before_its_end(db, topic, expected):
+    db._share({topic})
+    endless = "SELECT if(range < 1_000_000, range, error('it has run too far')) AS n FROM range(2_000_000)"
+    rows = f"{QUERY} UNION ALL BY NAME {endless}"
+    batches = db.sql(rows.replace("events", topic)).batches(complete=False)
+    first = [tuple(row.values()) for row in batches.read_next_batch().to_pylist()]
+    assert first[:10] == expected(QUERY)[:10]
+
+
+def test_a_late_record_is_reported_and_remembered_without_a_temporary_directory(db, topic, tmp_path, monkeypatch):
+    with monkeypatch.context() as patched:
+        patched.setattr("tempfile.tempdir", str(tmp_path / "missing"))
+        db._share(late := SharedLateTopics())
+    with pytest.raises(BadRecordError, match="already returned"):
+        db.sql(QUERY.replace("events", topic)).batches(complete=False).read_all()
+    assert topic in late
 
 
 @pytest.mark.duckdb_2

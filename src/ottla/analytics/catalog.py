@@ -124,7 +124,7 @@ class Catalog:
             may_be_rare = table.decoder.is_schemaless and (is_missing or is_of_type or is_untyped)
             return may_be_rare or table.unseen_records() <= LOOK_AHEAD_RECORDS
 
-        is_widened = self._look_at_all(filter(may_help, statement.tables.values())) or self._read_as_maps()
+        is_widened = self.look_at_all(filter(may_help, statement.tables.values())) or self._read_as_maps()
         if is_widened:
             statement.adapt_spelling(again=True)
         return is_widened
@@ -142,7 +142,18 @@ class Catalog:
             return True
         # The run may have ended before the first fraction among integers, or the first other text among dates.
         may_be_late = _INTEGER_OVERFLOW.search(str(error)) or _NOT_A_TIME.search(str(error))
-        return may_be_late is not None and self._look_at_all(inferred)
+        return may_be_late is not None and self.look_at_all(inferred)
+
+    def look_at_all(self, tables: Iterable[Table]) -> bool:
+        """Infer the columns of some tables from all their records. Return True if that widens any."""
+        is_widened = False
+        for table in tables:
+            if table.is_sampled:
+                self.statement.restart()
+                if table.look_at_all(self.statement.execution):
+                    table.widenings += 1
+                    is_widened = True
+        return is_widened
 
     def explain(self, error: duckdb.Error) -> duckdb.Error:
         """Return a more helpful error for a table or column that does not fit, and other errors as they are."""
@@ -172,17 +183,6 @@ class Catalog:
             for view in views:
                 view.release()
         self._views.clear()
-
-    def _look_at_all(self, tables: Iterable[Table]) -> bool:
-        """Infer the columns of some tables from all their records. Return True if that widens any."""
-        is_widened = False
-        for table in tables:
-            if table.is_sampled:
-                self.statement.restart()
-                if table.look_at_all(self.statement.execution):
-                    table.widenings += 1
-                    is_widened = True
-        return is_widened
 
     def _read_as_maps(self) -> bool:
         """Give only this statement maps for the structs of very many fields that it names. Return True if any are."""

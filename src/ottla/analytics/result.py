@@ -204,12 +204,13 @@ class Result:
     def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool | None) -> "_Stream[T]":
         """Begin a stream. If unread records may still widen its columns, first run the statement to its end."""
         stream = _Stream(self._session, self._statement, open_parts)
-        if any(topic in self._session.late_topics for topic in self._statement.tables):
-            complete = True
-        if stream.is_finished or not self._may_widen(complete=complete):
+        late = [table for topic, table in self._statement.tables.items() if topic in self._session.late_topics]
+        if stream.is_finished or not self._may_widen(complete=True if late else complete):
             return stream
         # A join or a series can have far more rows than its topics, and its reader may want only the first.
         self._has_final_columns = self._run_to_end(LOOK_AHEAD_RECORDS if complete is False else None)
+        if late and not self._has_final_columns:
+            self._session.run(self._statement, partial(self._session.catalog.look_at_all, late))
         return _Stream(self._session, self._statement, open_parts)
 
     def _run_to_end(self, rows_max: int | None = None) -> bool:
