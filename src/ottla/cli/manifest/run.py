@@ -102,7 +102,7 @@ class Run:
             changes += sql.changes
             in_sql = sql.topics
             in_use |= in_sql
-            changes += [change for change in sql.cleanup if change.kind != "subject" or self._is_new(change.name)]
+            changes += self._possible_cleanup(sql.cleanup, findings)
             changed = [change.name for change in changes if change.kind == "connector"]
             findings.warnings += sinks.unreadable_results(declared, sql.results, changed)
         findings.warnings += sinks.missing_topics(declared, existing | in_sql)
@@ -138,7 +138,7 @@ class Run:
         """Return the manifest of the cluster, with the services whose URLs this run has."""
         manifest = self._portal.run(self._brokers.export(findings))
         if "registry" in self._urls:
-            of_registry = self._subjects.export(findings)
+            of_registry = self._subjects.export(manifest.topics, findings)
             manifest = replace(manifest, registry=of_registry.registry, schemas=of_registry.schemas)
         return replace(
             manifest,
@@ -146,8 +146,16 @@ class Run:
             sql=self._queries.export(manifest, findings) if "sql" in self._urls else (),
         )
 
-    def _is_new(self, subject: str) -> bool:
-        return "registry" in self._urls and self._subjects.is_new(subject)
+    def _possible_cleanup(self, cleanup: Sequence[Change[None]], findings: Findings) -> list[Change[None]]:
+        """Omit the deletions of subjects that may be older than this plan."""
+        if "registry" in self._urls:
+            return [change for change in cleanup if change.kind != "subject" or self._subjects.is_new(change.name)]
+        findings.warnings += [
+            f"without {URL_OPTIONS['registry']}, subject {change.name} stays, although its topic is deleted"
+            for change in cleanup
+            if change.kind == "subject"
+        ]
+        return [change for change in cleanup if change.kind != "subject"]
 
     def _make(
         self, change: Change[Any], wait_seconds: float, tell: Callable[[str], None], *, allow_losses: bool

@@ -2,7 +2,7 @@
 
 from collections.abc import Collection, Iterator, Mapping
 from functools import cached_property
-from typing import Any
+from typing import Any, get_args
 
 import msgspec
 
@@ -12,7 +12,9 @@ from ottla.cli.manifest.changes import Change, Findings
 from ottla.cli.manifest.difference import is_internal
 from ottla.cli.manifest.model import REGISTRY_MODES, Manifest, Reference, Schema, Subject
 from ottla.cli.manifest.schemas import SubjectUpdate
-from ottla.formats.registry_client import RegisteredSchema
+from ottla.formats.framing import Part
+from ottla.formats.registry_client import RegisteredSchema, topic_subject
+from ottla.operations.findings import shown_names
 
 
 class Subjects:
@@ -25,14 +27,23 @@ class Subjects:
         """The registry's version of each declared schema that it has, by subject and position."""
         self._latest: dict[str, RegisteredSchema | None] = {}
 
-    def export(self, findings: Findings) -> Manifest:
+    def export(self, topics: Collection[str], findings: Findings) -> Manifest:
         """Return the subjects, and the global settings that are not the default."""
+        live = self._read()
         subjects = {}
-        for name, subject in self._read().items():
+        for name, subject in live.items():
             if not is_internal(schemas.topic_of(name)):
                 own = self._registry.own_settings(name)
                 subjects[name] = Subject(versions=subject.versions, compatibility=own.pop("compatibility", None))
                 findings.warnings += _left_out(f"subject {name}", own)
+        if deleted := self._with_deleted_versions(live):
+            findings.warnings.append(
+                "the soft-deleted schemas of these subjects are left out, although records may use them: "
+                f"{shown_names(deleted)}"
+            )
+        # No registry lists the subjects that have only settings, so the likely names are tried.
+        likely = {*deleted, *(topic_subject(topic, part) for topic in topics for part in get_args(Part))}
+        subjects |= self._without_versions(likely - live.keys(), findings)
         for context in self._registry.contexts():
             try:
                 findings.warnings += _left_out(f"context {context}", self._registry.own_settings(context))
@@ -194,6 +205,31 @@ class Subjects:
             self._registry.delete_setting("config", name)
         else:
             self._registry.put_setting("config", name, after)
+
+    def _with_deleted_versions(self, live: Mapping[str, Subject]) -> list[str]:
+        present = {(name, schema.version) for name, subject in live.items() for schema in subject.versions}
+        documents = self._registry.documents(latest_only=False, deleted=True)
+        names = {stored["subject"] for stored in documents if (stored["subject"], stored["version"]) not in present}
+        return sorted(name for name in names if not is_internal(schemas.topic_of(name)))
+
+    def _without_versions(self, names: Collection[str], findings: Findings) -> dict[str, Subject]:
+        """Return those of the subjects that have a compatibility level."""
+        subjects = {}
+        unreadable = []
+        for name in sorted(names):
+            try:
+                own = self._registry.own_settings(name)
+            except RegistryFailure:
+                unreadable.append(name)
+                continue
+            if level := own.pop("compatibility", None):
+                subjects[name] = Subject(compatibility=level)
+            findings.warnings += _left_out(f"subject {name}", own)
+        if unreadable:
+            findings.warnings.append(
+                f"any settings of these subjects are left out, and cannot be read: {shown_names(unreadable)}"
+            )
+        return subjects
 
     def _read(self) -> dict[str, Subject]:
         versions: dict[str, list[Schema]] = {}

@@ -10,6 +10,7 @@ from ottla.cli.manifest import sinks
 from ottla.cli.manifest.changes import Findings
 from ottla.cli.manifest.model import Manifest, Schema, Subject, Topic
 from ottla.cli.manifest.queries import Queries
+from ottla.cli.manifest.run import Run
 from ottla.cli.manifest.sql.difference import SqlPlan, plan_sql
 from ottla.cli.manifest.sql.export import exported_statements
 from ottla.cli.manifest.sql.server import Server
@@ -70,6 +71,22 @@ def test_a_changed_dependant_leaves_nothing_of_its_first_recomputation() -> None
         "table BIG is computed twice, only to move it to big.new: with KAFKA_TOPIC='BIG_v2' it is computed once"
     ]
     assert "CREATE OR REPLACE" not in str([change.details for change in plan.changes])
+
+
+def test_without_a_registry_the_subject_of_a_first_recomputation_gets_a_warning(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    avro = "WITH (VALUE_FORMAT='AVRO'{})"
+    source, totals, _ = chain().statements
+    server = Server(statements=(source, totals, running(BIG.format(avro.format("")), "BIG")))
+    monkeypatch.setattr(Queries, "_read", lambda _: server)
+    new_totals = TOTALS.format("WITH (KAFKA_TOPIC='totals.new')", "2 * n")
+    declared = manifest(SOURCE + new_totals + BIG.format(avro.format(", KAFKA_TOPIC='big.new'")))
+    portal = Mock(run=Mock(side_effect=lambda _: []))
+    brokers = Mock(topic_names=["s", "TOTALS", "BIG"])
+    plan = Run(Mock(config={}), {"sql": "http://127.0.0.1"}, declared, portal, brokers).plan()
+    assert "without --registry, subject BIG_v2-value stays, although its topic is deleted" in plan.warnings
+    assert "subject" not in {change.kind for change in plan.changes}
 
 
 def test_a_plan_names_the_topic_to_which_a_dependant_moves() -> None:
