@@ -124,7 +124,8 @@ def test_a_killed_run_is_resumed_and_followed_despite_failing_requests(
             points = log.read_text().count("restore point")
             wait_until(lambda: log.read_text().count("restore point") >= points + 2, seconds=SECONDS, what="more")
         finally:
-            end(process, signal.SIGKILL)
+            status = end(process)
+        assert status == 0, log.read_text()
         assert ottla.json("backup", "verify", *place)["damage"] == []
         assert [value for _, _, value in newest(url, topic, server.url, keys)[1]] == [*values, b"last"]
         assert proxy.failures

@@ -223,7 +223,7 @@ def finish(shop: Shop, release: Release) -> RestorePoint:
     cluster.ottla(CURRENT, "cluster", "acknowledge", "dead-letters", "mailers")
     check_health(cluster)
     moment_ms = wait_for_restore_point(shop, release)
-    cluster.stop("backup", status=-signal.SIGTERM)
+    cluster.stop("backup", status=0 if release is CURRENT else -signal.SIGTERM)
     return RestorePoint(moment_ms, journal.copy(f"journal-{moment_ms}"))
 
 

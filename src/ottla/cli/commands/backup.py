@@ -220,6 +220,7 @@ def create(
     """
     from ottla.backup.create.run import CreateOptions
     from ottla.cli.calls.backups import create_backup
+    from ottla.cli.termination import run_until_terminated
 
     if interval_ms is not None and not follow:
         raise click.UsageError("--interval needs --follow")
@@ -230,9 +231,11 @@ def create(
         bytes_per_second=rate_limit, timeout_seconds=timeout_ms / 1000, is_full=full, selection=selection
     )
     with location.open() as store:
-        run_client(
-            create_backup(store, connection, options, interval_ms=interval_ms, with_metric=not no_metric, keep=keep)
-        )
+        work = create_backup(store, connection, options, interval_ms=interval_ms, with_metric=not no_metric, keep=keep)
+        if follow:
+            run_client(run_until_terminated(work))
+        else:
+            run_client(work)
 
 
 @command.command(name="list")

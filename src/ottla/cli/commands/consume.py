@@ -184,6 +184,7 @@ def command(form: str, connection: Connection, **options: Any) -> None:
     """
     from ottla.cli.records.display import DisplayOptions, Readable
     from ottla.cli.records.record_output import PrintOptions
+    from ottla.cli.termination import TERMINATED, run_until_terminated
 
     display = DisplayOptions(**{name: options.pop(name) for name in DisplayOptions.__struct_fields__})
     chosen = _options(is_json=form == "json", **options)
@@ -193,8 +194,10 @@ def command(form: str, connection: Connection, **options: Any) -> None:
         return
     progress = Progress("read", shown=not sys.stdout.isatty(), total=chosen.count)
     consume = _consume if chosen.share_group is None else _consume_shared
-    run_client(consume(connection, shown, chosen, progress))
+    is_terminated = run_client(run_until_terminated(consume(connection, shown, chosen, progress)))
     progress.end()
+    if is_terminated:
+        raise click.exceptions.Exit(TERMINATED)
     if chosen.rate or (sys.stderr.isatty() and not sys.stdout.isatty()):
         say(progress.text())
 
