@@ -336,3 +336,17 @@ def test_ottla_start_needs_no_setting(
         for partition in range(3):
             assert deliver(producer, "orders", record(number(schema_id)), partition) == 0
             assert deliver(producer, "orders", record(number(schema_id + 1)), partition) == ErrorCode.INVALID_RECORD
+
+
+@pytest.mark.soak
+def test_a_node_that_stops_does_not_log_the_end_of_its_registry(tmp_path: Path) -> None:
+    often = ("-c", "ottla.schema.registry.refresh.ms=100", "-c", "confluent.schema.registry.max.retries=0")
+    with started(tmp_path, "--services", "registry", *often, lines=2) as (_, addresses):
+        with Admin(addresses["bootstrap"]) as admin:
+            admin.create_topics([NewTopic("orders", config=VALUES)])
+        schema_id = RegistryClient(addresses["registry"]).register("orders-value", '"long"')
+        assert (
+            deliver(Producer({"bootstrap.servers": addresses["bootstrap"]}), "orders", record(number(schema_id))) == 0
+        )
+        logged = len((tmp_path / "log").read_text())
+    assert "cannot be validated" not in (tmp_path / "log").read_text()[logged:]

@@ -169,6 +169,10 @@ class Node:
     async def wait_decommissioned(self) -> None:
         await wait_departed(self._driver)
 
+    def expect_stop(self) -> None:
+        """Tell a node that serves that its services stop before it, so that it does not log their end as a fault."""
+        self._schemas.is_stopping = True
+
     async def stop(self, *, with_all_others: bool = False) -> None:
         """Stop the node in order. Idempotent. ``with_all_others``: no broker remains to which it could hand its
         partitions over."""

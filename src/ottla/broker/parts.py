@@ -55,6 +55,7 @@ class Schemas:
         supervisor: Supervisor,
     ) -> None:
         self.validation: SchemaValidation | None = None
+        self.is_stopping = False
         self._arguments = (config, partitions, authorization, clock, supervisor)
 
     def on_image(self, delta: ImageDelta, image: ClusterImage) -> None:
@@ -70,7 +71,7 @@ class Schemas:
         if self.validation is None:
             from ottla.broker.schemas.validation import SchemaValidation  # noqa: PLC0415
 
-            self.validation = SchemaValidation(*self._arguments)
+            self.validation = SchemaValidation(*self._arguments, is_stopping=lambda: self.is_stopping)
             self.validation.start()
         return self.validation
 

@@ -45,11 +45,12 @@ class Scope(Struct, frozen=True, kw_only=True):
 class Registry:
     """Sends lookups in threads, which also import the HTTP client and the schema parsers."""
 
-    def __init__(self, settings: ValidationSettings) -> None:
+    def __init__(self, settings: ValidationSettings, is_stopping: Callable[[], bool]) -> None:
         self.lookups = 0
         self.is_up = True
         """False if the last lookup has failed."""
         self._settings = settings
+        self._is_stopping = is_stopping
         self._loop = asyncio.get_running_loop()
         self._threads = asyncio.Semaphore(THREADS_MAX)
         self._client: RegistryClient | None = None
@@ -104,7 +105,8 @@ class Registry:
 
     def _failed(self, reason: str, detail: str) -> Undecided:
         """Return the error for producers. Only the log has the ``detail``, which names addresses and files."""
-        if self.is_up:
+        # `ottla start` stops its registry before its node.
+        if self.is_up and not self._is_stopping():
             log.error("unknown schema ids cannot be validated", reason=reason, detail=detail)
         self.is_up = False
         return Undecided(reason)

@@ -69,6 +69,8 @@ class SchemaValidation:
         authorization: Authorization,
         clock: Clock,
         supervisor: Supervisor,
+        *,
+        is_stopping: Callable[[], bool],
     ) -> None:
         self._authorization = authorization
         self._config = config
@@ -76,7 +78,7 @@ class SchemaValidation:
         self._clock = clock
         self._supervisor = supervisor
         self._settings = ValidationSettings.resolve(config.properties)
-        self._registry = Registry(self._settings)
+        self._registry = Registry(self._settings, is_stopping)
         self._verdicts = Verdicts(self._registry, self._settings, supervisor)
         self._decoders = Decoders(self._settings)
         self.refusals = Refusals(clock)

@@ -482,6 +482,7 @@ async def _serve(start: Start, cleanup: ExitStack) -> int:
         bootstrap = _own_address(node) if start.options.container else node.bootstrap
         process = _start_services(start, chosen, bootstrap, partial(_holds_records, node), metrics)
         await watch_node(node, stop)
+        node.expect_stop()
         if process is not None:
             await process.stop()
     finally:
