@@ -26,6 +26,8 @@ _WELL_KNOWN: Final = frozenset((
     "connection", "database", "default", "public", "schema", "registry", "server", "client", "broker", "localhost",
 ))  # fmt: skip
 """Passwords of tutorials and test systems that are also frequent words of messages."""
+_LOOPBACK: Final = "127.0.0.1"
+"""From a config provider, it is a secret only in a secret setting: messages also have it in the brokers' addresses."""
 _PLAIN_WORD: Final = re.compile(r"[A-Z]?[a-z]{1,15}|[A-Z]{1,16}|\d{1,16}")
 _FAILED_REFERENCE: Final = re.compile(r"\$\{[\w.-]++:[^{}]*+\}(?= cannot be read)")
 """A config provider's error has to say where the secret is. Elsewhere, such a text may be a password itself."""
@@ -73,7 +75,7 @@ class Secrets:
 
     @cached_property
     def _spellings(self) -> dict[str, _Scope]:
-        secrets = set(self._others)
+        secrets = self._others - {_LOOPBACK}
         for name, value in self._config.items():
             secrets |= secrets_in(name, value, is_whole=name in self._declared or is_secret(name))
         shown = masked_settings(self._config, self._declared)

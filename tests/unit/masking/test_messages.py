@@ -84,3 +84,18 @@ def test_the_log_masks_events_tracebacks_and_the_warnings_of_libraries(
     own.setLevel(logging.NOTSET)
     logged = capsys.readouterr().err
     assert ("s3cret" in logged, logged.count(HIDDEN)) == (False, 4)
+
+
+@pytest.mark.parametrize(
+    ("name", "value", "is_shown"),
+    [
+        ("database.hostname", "127.0.0.1", True),
+        ("database.hostname", "10.0.0.17", False),
+        ("database.password", "127.0.0.1", False),
+    ],
+)
+def test_the_loopback_address_from_a_provider_is_secret_only_in_a_secret_setting(
+    name: str, value: str, is_shown: bool
+) -> None:
+    masked = Secrets({name: value}, others=[value]).mask(f"{value}:9092 closed the connection")
+    assert masked == f"{value if is_shown else HIDDEN}:9092 closed the connection"
