@@ -65,11 +65,13 @@ def reason(error: OSError) -> str:
     return text[:1].lower() + text[1:]
 
 
-def is_not_tls(error: OSError) -> bool:
-    """Return True if a TLS handshake failed because the port does not use TLS."""
-    if isinstance(error, ssl.SSLError):
-        return isinstance(error, ssl.SSLEOFError) or error.reason in NOT_TLS
-    return isinstance(error, ConnectionError)
+def missing_tls_reason(error: OSError) -> str | None:
+    """Return what a failed TLS handshake shows of a port that may not use TLS; None for any other failure."""
+    if isinstance(error, ssl.SSLEOFError | ConnectionError):
+        return "the connection was closed during the TLS handshake: the broker is stopping, or the port has no TLS"
+    if isinstance(error, ssl.SSLError) and error.reason in NOT_TLS:
+        return "the port answers, but not with TLS"
+    return None
 
 
 async def _connect(loop: asyncio.AbstractEventLoop, kind: tuple[int, int, int], address: Address) -> socket.socket:

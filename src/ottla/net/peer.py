@@ -22,7 +22,7 @@ from msgspec import Struct
 
 from ottla import __version__
 from ottla.net.deferred import Deferred
-from ottla.net.dial import Dialer, is_not_tls, reason
+from ottla.net.dial import Dialer, missing_tls_reason, reason
 from ottla.net.frames import Frames
 from ottla.runtime.turn import of_running_loop
 from ottla.wire import DecodeError, decode
@@ -441,8 +441,8 @@ class Peer:
                 lambda: _Link(self), sock=sock, ssl=tls, server_hostname=host if tls else None
             )
         except OSError as error:
-            if tls is not None and is_not_tls(error):
-                raise PeerUnreachable(f"{host}:{port}: the port answers, but not with TLS") from error
+            if tls is not None and (cause := missing_tls_reason(error)):
+                raise PeerUnreachable(f"{host}:{port}: {cause}") from error
             raise
         self._set_timer(self._idle_at)
 

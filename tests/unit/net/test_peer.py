@@ -453,10 +453,16 @@ def test_a_port_that_speaks_tls_is_recognized() -> None:
     asyncio.run(asyncio.wait_for(main(), 20))
 
 
-@pytest.mark.parametrize("answer", [b"", b"HTTP/1.1 400 Bad Request\r\n\r\n"])
+@pytest.mark.parametrize(
+    ("answer", "reason"),
+    [
+        (b"", "closed during the TLS handshake: the broker is stopping, or the port has no TLS"),
+        (b"HTTP/1.1 400 Bad Request\r\n\r\n", "the port answers, but not with TLS"),
+    ],
+)
 @pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, loop.new_event_loop])
 def test_a_port_that_does_not_speak_tls_is_recognized(
-    new_loop: Callable[[], asyncio.AbstractEventLoop], answer: bytes
+    new_loop: Callable[[], asyncio.AbstractEventLoop], answer: bytes, reason: str
 ) -> None:
     async def main() -> None:
         async def serve(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
@@ -467,7 +473,7 @@ def test_a_port_that_does_not_speak_tls_is_recognized(
         server = await asyncio.start_server(serve, "127.0.0.1", 0)
         async with server:
             port = server.sockets[0].getsockname()[1]
-            with pytest.raises(PeerUnreachable, match="the port answers, but not with TLS"):
+            with pytest.raises(PeerUnreachable, match=reason):
                 await Peer.connect("127.0.0.1", port, limits=LIMITS, tls=ssl.create_default_context())
             await asyncio.sleep(0.01)
 

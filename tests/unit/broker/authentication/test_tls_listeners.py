@@ -100,7 +100,7 @@ def test_clients_with_another_protocol_are_named(
         ):
             await refused(encrypted, None, "the port answers, but with TLS")
             assert "the client does not use TLS: set its security.protocol to SSL or SASL_SSL" in caplog.text
-            await refused(plain, client_context(authority), "the port answers, but not with TLS")
+            await refused(plain, client_context(authority), "or the port has no TLS")
             assert "the client began a TLS handshake, but this listener does not use TLS" in caplog.text
             for node in (encrypted, plain):
                 caplog.clear()
