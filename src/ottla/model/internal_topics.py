@@ -41,6 +41,13 @@ def application_stem(name: str) -> str | None:
     return match[1] if match else None
 
 
+def application_topic_kind(name: str) -> str | None:
+    """Return changelog, repartition or subscription for a topic that has an ``application_stem``."""
+    if (stem := application_stem(name)) is None:
+        return None
+    return name.removeprefix(f"{stem}-").partition("-")[0].lower()
+
+
 def is_repartition_topic(name: str) -> bool:
     """Return True for a topic between two tasks, whose records the application deletes once it has processed them."""
     return re.fullmatch(rf".+-(?:{_BETWEEN_TASKS_SUFFIX})", name) is not None
