@@ -8,6 +8,8 @@ Invariants:
   response the connection is closed, because later responses could no longer be matched.
 - Nothing is sent while the broker throttles the client (KIP-219), because the broker would not read it.
 - A connection that was idle for a long time is closed, not used: a firewall may have dropped it without notice.
+- The buffers of a closed connection are in no reference cycle. The garbage collector counts objects and not bytes, so
+  it would let hundreds of them pile up.
 """
 
 import asyncio
@@ -15,6 +17,7 @@ import math
 import struct
 from collections import deque
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from functools import cache, partial
 from typing import TYPE_CHECKING, Any, Final, Self, cast
 
@@ -452,6 +455,7 @@ class Peer:
     def _lost(self, error: Exception | None) -> None:
         host, port = self.address
         self.close(PeerLost(f"{host}:{port} closed the connection{f': {error}' if error else ''}"))
+        self._link = None
 
     def _receive(self, frame: bytes | memoryview) -> None:
         """Handle a whole response frame, without its length. Close the connection if the frame is malformed."""
@@ -538,6 +542,8 @@ class _Link(asyncio.BufferedProtocol):
 
     def connection_lost(self, exc: Exception | None) -> None:
         self._peer._lost(exc)  # noqa: SLF001
+        with suppress(AttributeError):  # asyncio may report the loss of a connection that it has not made.
+            del self.transport  # With TLS, uvloop's transport still refers to this protocol.
 
     def pause_writing(self) -> None:
         self.paused = True

@@ -1,4 +1,4 @@
-"""Settings of how a process frees memory: Python's garbage collector in a broker, and the C library's allocator.
+"""Settings of how a process frees memory: Python's garbage collector, and the C library's allocator.
 
 Waiting requests hold thousands of objects, and none of them is in a reference cycle. With Python's defaults the
 collector scans the youngest generation after every 700 allocations, and the broker's whole state in each full
@@ -12,6 +12,9 @@ from typing import Final
 
 THRESHOLDS: Final = (50_000, 20, 50)
 """Allocations per collection of generation 0, then collections of each generation per collection of the next."""
+YOUNG_SECONDS: Final = 10.0
+YOUNG_PER_FULL: Final = 60
+"""A full collection pauses a worker for about a tenth of a second."""
 IMMORTAL_OBJECTS_MAX: Final = 1000
 """Python 3.12 counts a few hundred of its own objects as frozen. A program that freezes has many thousands."""
 MMAP_THRESHOLD_BYTES: Final = 16 * 1024 * 1024
@@ -24,6 +27,26 @@ def relax() -> None:
     of the start.
     """
     gc.set_threshold(*THRESHOLDS)
+
+
+def collect_regularly() -> None:
+    """Also collect by the clock of the running event loop. Call this after ``relax`` in a process that closes clients.
+
+    A closed client is a reference cycle of few objects and much memory, such as a TLS context. At a low rate of records
+    ``THRESHOLDS`` would free it after ten minutes, or after days if it has survived two collections.
+    """
+    import asyncio  # noqa: PLC0415 - ``relax`` runs before the imports
+
+    from ottla.runtime.futures import coalesced  # noqa: PLC0415 - likewise
+
+    loop = asyncio.get_running_loop()
+
+    def collect(number: int) -> None:
+        loop.call_later(coalesced(YOUNG_SECONDS), collect, number + 1)
+        if gc.isenabled():
+            gc.collect(1 if number % YOUNG_PER_FULL else 2)
+
+    loop.call_later(YOUNG_SECONDS, collect, 1)
 
 
 def settle() -> None:

@@ -65,8 +65,9 @@ class VersionDetector(asyncio.Protocol):
             return
         else:
             # With httptools, which uvicorn prefers if it is installed, Java's "Upgrade: h2c" loses the request body.
-            self._options["app_state"] = {**state, ABORT: self._abort}
-            protocol = _Http1Connection(self._config, self._state, **self._options)
+            # Stored in ``self``, these options would be a reference cycle that keeps the buffers of TLS.
+            options = {**self._options, "app_state": {**state, ABORT: self._abort}}
+            protocol = _Http1Connection(self._config, self._state, **options)
         self._retire()
         self._transport.set_protocol(protocol)
         protocol.connection_made(self._transport)

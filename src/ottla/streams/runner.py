@@ -174,6 +174,7 @@ def run(app: "App", on_start: Callable[[Instance], None] = lambda _: None) -> No
     instance = Instance(app, processing)
     instance._start()
     garbage_collector.relax()  # Batches are many young objects without cycles.
+    instance._call_soon(garbage_collector.collect_regularly)
     with exit_deadline(instance.stop, lambda: processing.is_busy) as stop, stopping_on_signals(stop):
         on_start(instance)
         instance._process()

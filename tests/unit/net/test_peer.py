@@ -4,14 +4,19 @@ import asyncio
 import contextlib
 import ssl
 import struct
+import weakref
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any, Self
 
 import pytest
 
 from harness.clocks import Stopwatch
+from harness.credentials import Authority
 from ottla.net.peer import SCRATCH_BYTES, Peer, PeerLimits, PeerLost, PeerTimeout, PeerUnreachable
-from ottla.runtime import loop
+from ottla.runtime import garbage_collector, loop
+from ottla.runtime.tls.server import ServerTls
+from ottla.security.tls.settings import ServerTlsSettings
 from ottla.wire import encode
 from ottla.wire.apis import ApiKey
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -85,14 +90,15 @@ def test_a_broker_that_does_not_read_is_waited_for(new_loop: Callable[[], asynci
 class Server:
     """Answers ApiVersions correctly, and all other requests as the test defines."""
 
-    def __init__(self, answer: Answer) -> None:
+    def __init__(self, answer: Answer, tls: ssl.SSLContext | None = None) -> None:
         self.answer = answer
+        self.tls = tls
         self.requests: list[int] = []
         self.port = 0
         self._server: asyncio.Server | None = None
 
     async def __aenter__(self) -> Self:
-        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0)
+        self._server = await asyncio.start_server(self._serve, "127.0.0.1", 0, ssl=self.tls)
         self.port = self._server.sockets[0].getsockname()[1]
         return self
 
@@ -115,7 +121,7 @@ class Server:
                 if body == b"":
                     return
                 writer.write(struct.pack(">i", len(body)) + body)
-        except asyncio.IncompleteReadError:
+        except (asyncio.IncompleteReadError, ConnectionResetError):
             return
         finally:
             writer.close()
@@ -478,4 +484,25 @@ def test_a_port_that_does_not_speak_tls_is_recognized(
             await asyncio.sleep(0.01)
 
     with contextlib.closing(new_loop()) as running:
+        running.run_until_complete(asyncio.wait_for(main(), 20))
+
+
+@pytest.mark.parametrize("new_loop", [asyncio.new_event_loop, loop.new_event_loop])
+def test_the_buffers_of_a_closed_connection_are_gone_without_the_garbage_collector(
+    new_loop: Callable[[], asyncio.AbstractEventLoop], tmp_path: Path
+) -> None:
+    tls = ServerTls(ServerTlsSettings.read(Authority(tmp_path).stores().get))
+
+    async def main() -> None:
+        async with Server(metadata("c"), tls.server_context()) as server:
+            peer = await Peer.connect("127.0.0.1", server.port, tls=tls.client_context())
+            assert peer._link is not None
+            link = weakref.ref(peer._link)
+            peer.close()
+            while link() is not None:
+                await asyncio.sleep(0.01)
+            with pytest.raises(PeerLost, match="was closed"):
+                await ask(peer)
+
+    with garbage_collector.paused(), contextlib.closing(new_loop()) as running:
         running.run_until_complete(asyncio.wait_for(main(), 20))

@@ -1,8 +1,10 @@
 """A broker's process sets the collector; in any other it belongs to the application."""
 
+import asyncio
 import gc
 import subprocess
 import sys
+import weakref
 
 import pytest
 
@@ -61,3 +63,31 @@ with garbage_collector.loading():
     pass
 """
     assert output_of(program).endswith("True")
+
+
+class Cycle:
+    def __init__(self) -> None:
+        self.itself = self
+
+
+@pytest.mark.parametrize(("is_old", "young_per_full"), [(False, 10**9), (True, 3)])
+def test_cycles_are_freed_by_the_clock(is_old: bool, young_per_full: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(garbage_collector, "YOUNG_SECONDS", 0.01)
+    monkeypatch.setattr(garbage_collector, "YOUNG_PER_FULL", young_per_full)
+
+    async def main() -> None:
+        cycle = Cycle()
+        if is_old:
+            gc.collect(1)
+        left = weakref.ref(cycle)
+        del cycle
+        garbage_collector.collect_regularly()
+        while left() is not None:
+            await asyncio.sleep(0.01)
+
+    before = gc.get_threshold()
+    gc.set_threshold(0)
+    try:
+        asyncio.run(asyncio.wait_for(main(), 30))
+    finally:
+        gc.set_threshold(*before)

@@ -132,6 +132,7 @@ def _die_with_parent() -> None:
 async def _main(descriptor: str, heartbeat_seconds: str, log_level: str) -> None:
     _die_with_parent()
     garbage_collector.relax()  # Batches of records are many young objects without cycles.
+    garbage_collector.collect_regularly()
     log_to_stderr(log_level)
     connection = socket.socket(fileno=int(descriptor))
     connection.set_inheritable(False)

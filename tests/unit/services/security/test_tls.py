@@ -1,9 +1,10 @@
-"""Unfinished TLS handshakes, with both event loops. Covers: services/security/tls."""
+"""Unfinished TLS handshakes and closed connections, with both event loops. Covers: services/security/tls."""
 
 from __future__ import annotations
 
 import asyncio
 import ssl
+import weakref
 from collections.abc import AsyncIterator, Callable, Coroutine
 from contextlib import asynccontextmanager, suppress
 from typing import Any
@@ -14,9 +15,10 @@ from harness.credentials import Authority
 from harness.secured_services import User
 from ottla.cli.launch.services_process import open_socket, url_of
 from ottla.connect.rest.api import write_error
-from ottla.runtime import loop
+from ottla.runtime import garbage_collector, loop
 from ottla.security.tls.settings import ServerTlsSettings
 from ottla.services.http import HttpLimits, application
+from ottla.services.http_versions import VersionDetector
 from ottla.services.security import tls
 from ottla.services.server import ServiceServer, ServiceSocket
 
@@ -100,3 +102,29 @@ def test_a_handshake_has_a_deadline(run: Run, authority: Authority, monkeypatch:
             await (await site.stall())
 
     run(scenario())
+
+
+def test_a_closed_connection_is_gone_without_the_garbage_collector(
+    run: Run, authority: Authority, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Its first protocol refers to the transport, whose buffers have a third of a megabyte."""
+    protocols: list[weakref.ref[VersionDetector]] = []
+    connection_made = VersionDetector.connection_made
+
+    def watch(protocol: VersionDetector, transport: asyncio.BaseTransport) -> None:
+        protocols.append(weakref.ref(protocol))
+        connection_made(protocol, transport)
+
+    async def scenario() -> None:
+        async with serving(authority) as site:
+            reader, writer = await asyncio.open_connection(*site.socket.getsockname(), ssl=site.user.context)
+            writer.write(b"GET /livez HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n")
+            assert (await reader.read()).startswith(b"HTTP/1.1 200")
+            writer.close()
+            [protocol] = protocols
+            while protocol() is not None:
+                await asyncio.sleep(0.01)
+
+    monkeypatch.setattr(VersionDetector, "connection_made", watch)
+    with garbage_collector.paused():
+        run(scenario())
