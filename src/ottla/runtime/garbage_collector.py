@@ -13,7 +13,7 @@ from typing import Final
 THRESHOLDS: Final = (50_000, 20, 50)
 """Allocations per collection of generation 0, then collections of each generation per collection of the next."""
 YOUNG_SECONDS: Final = 10.0
-YOUNG_PER_FULL: Final = 60
+YOUNG_PER_FULL: Final = 30
 """A full collection pauses a worker for about a tenth of a second."""
 IMMORTAL_OBJECTS_MAX: Final = 1000
 """Python 3.12 counts a few hundred of its own objects as frozen. A program that freezes has many thousands."""

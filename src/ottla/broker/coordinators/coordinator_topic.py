@@ -264,7 +264,10 @@ _TOO_LARGE = frozenset((ErrorCode.MESSAGE_TOO_LARGE, ErrorCode.RECORD_LIST_TOO_L
 
 
 def as_coordinator(error: Exception, too_large: ErrorCode) -> KafkaError:
-    """Return the error for a client of the coordinator. Raises ``error`` if it is not a ``KafkaError``."""
+    """Return the error for a client of the coordinator. Raises ``error`` if it is not a ``KafkaError``.
+
+    The result may be ``error`` itself, so raising it from ``error`` would make a reference cycle with its frames.
+    """
     if not isinstance(error, KafkaError):
         raise error
     code = too_large if error.code in _TOO_LARGE else _AS_COORDINATOR.get(error.code)

@@ -102,7 +102,7 @@ class GroupCoordinator:
         try:
             return await self.begin(group_id, command, producer).future()
         except KafkaError as error:
-            raise as_coordinator(error, too_large) from error
+            raise as_coordinator(error, too_large) from None
 
     def begin(
         self, group_id: str, command: GroupCommand, producer: BatchProducer = NO_PRODUCER, *, gathers: bool = False

@@ -96,7 +96,7 @@ class TransactionCoordinator:
             driver = self._topic.driver(self._topic.partition_of(transactional_id))
             answer = await driver.submit(command)
         except KafkaError as error:
-            raise as_coordinator(error, ErrorCode.UNKNOWN_SERVER_ERROR) from error
+            raise as_coordinator(error, ErrorCode.UNKNOWN_SERVER_ERROR) from None
         return driver.on_wall_clock(answer) if isinstance(answer, Transaction) else answer
 
     async def ask_patiently(self, transactional_id: str, command: TransactionCommand) -> Any:

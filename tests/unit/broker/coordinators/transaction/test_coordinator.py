@@ -344,8 +344,9 @@ def test_markers_are_sent_until_they_are_in(run, code):
         await asyncio.sleep(0.2)
         assert broker.channel.asked > 1
         assert await broker.state() is TransactionState.PREPARE_ABORT
-        with pytest.raises(KafkaError, match="CONCURRENT_TRANSACTIONS"):
+        with pytest.raises(KafkaError, match="CONCURRENT_TRANSACTIONS") as refused:
             await broker.add(owner)
+        assert refused.value.__cause__ is not refused.value, "a reference cycle, for nearly each transaction"
         broker.channel.cut = None
         assert await broker.settled() is TransactionState.COMPLETE_ABORT
 
