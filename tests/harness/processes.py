@@ -166,6 +166,12 @@ def usage(pid: int) -> Usage:
     return Usage(cpu_seconds=ticks / os.sysconf("SC_CLK_TCK"), resident_bytes=pages * os.sysconf("SC_PAGE_SIZE"))
 
 
+def anonymous_bytes(pid: int) -> int:
+    """Return the resident memory of a process without the pages of files and of shared memory (Linux)."""
+    resident, shared = map(int, Path(f"/proc/{pid}/statm").read_text().split()[1:3])
+    return (resident - shared) * os.sysconf("SC_PAGE_SIZE")
+
+
 def reset_peak(pid: int) -> None:
     """Reset the highest resident size, so that `peak_bytes` covers the time from now on."""
     Path(f"/proc/{pid}/clear_refs").write_text("5")

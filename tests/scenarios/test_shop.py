@@ -47,7 +47,24 @@ def test_the_rules_of_wallets(earned: int, spent: list[int], breach: str | None)
 
 
 def test_a_leak_does_not_level_off() -> None:
-    level = [resources.Sample(100 + min(step, 20), 50 + step % 3, 1000 * step) for step in range(60)]
-    leaking = [resources.Sample(100 + step, 50 + step, step**3) for step in range(60)]
+    level = [resources.Sample(100 + min(step, 20), 50 + step % 3, 1000 * step, {}) for step in range(60)]
+    leaking = [resources.Sample(100 + step, 50 + step, step**3, {}) for step in range(60)]
     assert list(resources.growth_breaches("node", level)) == []
     assert len(list(resources.growth_breaches("node", leaking))) == 3
+
+
+def test_a_slow_leak_of_one_process_is_named() -> None:
+    def sample_at(minute: float) -> resources.Sample:
+        mib = {
+            "leaking": 100 + 1.25 * minute,
+            "leaking with a pause": 100 + 2 * (min(minute, 10) + max(minute - 14, 0)),
+            "warming up": 100 + 5 * min(minute, 8),
+            "with two peaks": 100 + 20 * (minute > 9) + 20 * (minute > 17),
+        }
+        if minute > 12:
+            mib["started later"] = minute
+        return resources.Sample(0, 0, 0, {name: round(size * resources.MIB) for name, size in mib.items()})
+
+    samples = [sample_at(second / 60) for second in range(0, 24 * 60, round(resources.SAMPLE_SECONDS))]
+    named = [text.partition(" of node")[0] for text in resources.leaks("node", samples)]
+    assert named == ["leaking", "leaking with a pause"]

@@ -6,7 +6,7 @@ import shutil
 import ssl
 import subprocess
 from collections.abc import Collection, Iterator
-from contextlib import ExitStack, closing, contextmanager
+from contextlib import closing, contextmanager
 from http.client import HTTPSConnection
 from pathlib import Path
 
@@ -77,13 +77,23 @@ class Shop:
 
 
 @contextmanager
-def new_shop(home: Path, postgres: Path, *, voters: int, service_nodes: Collection[int]) -> Iterator[Shop]:
-    """Yield a shop of which only the database runs, with the example's tables. `postgres` has its programs."""
-    with ExitStack() as stack:
-        database = stack.enter_context(postgres_server(postgres))
-        libpq = {"PGHOST": HOST, "PGPORT": str(database.port), "PGUSER": "test", "PGPASSWORD": "unused"}
+def new_database(postgres: Path) -> Iterator[Postgres]:
+    """Yield a server with the example's tables. `postgres` has its programs."""
+    with postgres_server(postgres) as database:
         script = ("--quiet", "--set", "ON_ERROR_STOP=1", "--file", str(EXAMPLE / "shop.sql"), "postgres")
-        subprocess.run([postgres / "psql", *script], env=libpq, check=True)
-        shop = Shop(home, database, Cluster(home, voters=voters, service_nodes=service_nodes, environment=libpq))
-        stack.callback(shop.kill)
+        subprocess.run([postgres / "psql", *script], env=_libpq(database), check=True)
+        yield database
+
+
+@contextmanager
+def new_shop(home: Path, database: Postgres, *, voters: int, service_nodes: Collection[int]) -> Iterator[Shop]:
+    """Yield a shop of which only the database runs."""
+    shop = Shop(home, database, Cluster(home, voters=voters, service_nodes=service_nodes, environment=_libpq(database)))
+    try:
         yield shop
+    finally:
+        shop.kill()
+
+
+def _libpq(database: Postgres) -> dict[str, str]:
+    return {"PGHOST": HOST, "PGPORT": str(database.port), "PGUSER": "test", "PGPASSWORD": "unused"}

@@ -62,8 +62,11 @@ class Cluster:
     def data(self, number: int) -> Path:
         return self.home / f"node-{number}"
 
+    def url(self, service: str, number: int) -> str:
+        return f"https://{HOST}:{self._service_ports[number][service]}"
+
     def urls(self, service: str) -> list[str]:
-        return [f"https://{HOST}:{ports[service]}" for ports in self._service_ports.values()]
+        return [self.url(service, number) for number in self.service_nodes]
 
     def start(self, launchers: Mapping[int, Sequence[str]] | None = None) -> None:
         """Start the voters, and create the users with a node's certificate. `launchers` replace `ottla`."""

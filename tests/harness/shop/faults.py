@@ -1,13 +1,16 @@
 """The faults and changes that the shop must survive. Each ends only by what systemd or its cause would do."""
 
 import os
+import re
 import signal
 import time
 from collections.abc import Callable, Iterator
+from concurrent.futures import ThreadPoolExecutor
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from random import Random
+from threading import Event
 
 from harness.processes import descendants, wait_until
 from harness.shop.application import Shop
@@ -20,6 +23,7 @@ from harness.small_disks import FOREIGN_FILE, SmallDisk
 
 SMALL_DISK_NODE = 3
 FULL_SECONDS = 20.0
+CRASH_SECONDS = 0.5
 ADDED_NODE = 4
 POOL_WORKER = "ottla.services.pool"
 SERVICES_PROCESS = "ottla.cli.launch.services_process"
@@ -61,6 +65,16 @@ class Faults:
     def kill_services(self) -> None:
         """Kill the process of a node's registry, Connect, SQL and REST proxy. Ottla replaces it."""
         self._kill_child(SERVICES_PROCESS)
+
+    def crash_pool_workers(self) -> None:
+        """Kill each replacement too. A single kill can be over before a health check has started."""
+        number, _ = self._choose_child(POOL_WORKER)
+        self._kill_children_until_named(number, POOL_WORKER, r"has failed.*: the worker process was killed by signal 9")
+
+    def crash_services(self) -> None:
+        number, _ = self._choose_child(SERVICES_PROCESS)
+        url = re.escape(self.shop.cluster.url("registry", number))
+        self._kill_children_until_named(number, SERVICES_PROCESS, rf"^schema registry: .*{url}")
 
     def kill_database(self) -> None:
         self.shop.database.kill()
@@ -116,24 +130,45 @@ class Faults:
     def _hold_until_named(self, pattern: str) -> None:
         self.say(f"  health: {self.shop.health.wait_until_named(pattern)}")
         time.sleep(self.random.uniform(0, 10))
+        self.shop.health.check_named(pattern)
+
+    def _kill_children_until_named(self, number: int, module: str, pattern: str) -> None:
+        is_named = Event()
+
+        def keep_killing() -> None:
+            while not is_named.wait(CRASH_SECONDS):
+                for pid in self._children(number, module):
+                    _kill(pid)
+
+        with ThreadPoolExecutor(1) as pool:
+            killing = pool.submit(keep_killing)
+            try:
+                self.say(f"  health: {self.shop.health.wait_until_named(pattern)}")
+            finally:
+                is_named.set()
+        killing.result()
 
     def _kill_child(self, module: str) -> None:
-        deadline = time.monotonic() + PATIENCE_SECONDS
-        while not (found := list(self._children(module))):
+        _, pid = self._choose_child(module)
+        _kill(pid)
+
+    def _choose_child(self, module: str) -> tuple[int, int]:
+        """Return the number of a node, and one of its processes that run a module."""
+        deadline, numbers = time.monotonic() + PATIENCE_SECONDS, self.shop.cluster.service_nodes
+        while not (found := [(number, pid) for number in numbers for pid in self._children(number, module)]):
             assert time.monotonic() < deadline, f"no node runs {module}"
             time.sleep(1)
-        name, pid = self.random.choice(found)
-        self.say(f"  process {pid} of {name}")
-        with suppress(ProcessLookupError):  # An idle worker exits by itself.
-            os.kill(pid, signal.SIGKILL)
+        number, pid = self.random.choice(found)
+        self.say(f"  process {pid} of node-{number}")
+        return number, pid
 
-    def _children(self, module: str) -> Iterator[tuple[str, int]]:
-        for node in self.shop.cluster.nodes.values():
-            assert node.process is not None
-            for pid in descendants(node.process.pid):
-                with suppress(FileNotFoundError, ProcessLookupError):
-                    if module in Path(f"/proc/{pid}/cmdline").read_text():
-                        yield node.name, pid
+    def _children(self, number: int, module: str) -> Iterator[int]:
+        process = self.shop.cluster.nodes[number].process
+        assert process is not None
+        for pid in descendants(process.pid):
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if module in Path(f"/proc/{pid}/cmdline").read_text():
+                    yield pid
 
 
 Fault = Callable[[Faults], None]
@@ -141,6 +176,8 @@ QUICK: tuple[Fault, ...] = (Faults.kill_broker, Faults.kill_queue_worker, Faults
 REPEATABLE: tuple[Fault, ...] = (
     *QUICK,
     Faults.kill_services,
+    Faults.crash_pool_workers,
+    Faults.crash_services,
     Faults.lose_queue_worker,
     Faults.kill_backup,
     Faults.fill_disk,
@@ -152,6 +189,11 @@ ALL: tuple[Fault, ...] = (
     Faults.change_query,
     Faults.add_and_remove_broker,
 )
+
+
+def _kill(pid: int) -> None:
+    with suppress(ProcessLookupError):  # An idle worker exits by itself.
+        os.kill(pid, signal.SIGKILL)
 
 
 def _edit(file: Path, old: str, new: str) -> None:

@@ -10,6 +10,7 @@ from harness.shop.logins import Login
 PAUSE_SECONDS = 1.0
 PATIENCE_SECONDS = 400.0
 """A backup is overdue after two minutes, and the machine may be several times slower than usual."""
+INCOMPLETE = r"^the command failed|: not checked"
 
 
 class Health:
@@ -29,8 +30,15 @@ class Health:
 
     def wait_until_named(self, pattern: str) -> str:
         """Return the first finding that matches."""
-        findings = self._wait(lambda found: any(re.search(pattern, text) for text in found), f"does not name {pattern}")
-        return next(text for text in findings if re.search(pattern, text))
+        findings = self._wait(lambda found: bool(_matching(found, pattern)), f"does not name {pattern}")
+        return _matching(findings, pattern)[0]
+
+    def check_named(self, pattern: str) -> None:
+        """Fail unless the next complete check names it."""
+        findings = self._wait(
+            lambda found: bool(_matching(found, pattern)) or not _matching(found, INCOMPLETE), "is incomplete"
+        )
+        assert _matching(findings, pattern), f"health no longer names {pattern}: {findings}"
 
     def wait_until_clean(self) -> None:
         self._wait(lambda found: not found, "is not clean")
@@ -42,3 +50,7 @@ class Health:
             assert time.monotonic() < deadline, f"health {complaint}: {findings}"
             time.sleep(PAUSE_SECONDS)
         return findings
+
+
+def _matching(findings: list[str], pattern: str) -> list[str]:
+    return [text for text in findings if re.search(pattern, text)]

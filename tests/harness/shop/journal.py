@@ -32,6 +32,8 @@ class Change(Write):
     key: str | int
     row: Row | None
     """None deletes the row."""
+    is_snapshot: bool = False
+    """True if a restored cluster has missed the transaction, and has read the row instead."""
 
 
 @dataclass(kw_only=True)

@@ -28,20 +28,21 @@ class Results:
 def expected_results(journal: Journal) -> Results:
     categories = dict(journal.catalog)
     captured: dict[tuple[str, Any], list[Row | None]] = defaultdict(list)
+    rows: dict[tuple[str, Any], Row | None] = {}
     ever_paid: dict[int, Row] = {}
     payments: Counter[int] = Counter()
     for change in journal.changes:
-        row = change.row
-        captured[change.table, change.key].append(row)
+        row = rows[change.table, change.key] = change.row
+        if not change.is_snapshot:
+            captured[change.table, change.key].append(row)
         if row is not None and change.table == "products":
             categories[row["sku"]] = row["category"]
         elif row is not None and row["status"] == "paid":
             ever_paid[row["id"]] = row
-            payments[row["id"]] += 1
+            payments[row["id"]] += 0 if change.is_snapshot else 1
 
     sales = defaultdict(list)
-    for (table, _), versions in captured.items():
-        order = versions[-1]
+    for (table, _), order in rows.items():
         if table == "orders" and order is not None and order["status"] == "paid":
             sales[categories[order["sku"]]].append(order["cents"])
     return Results(

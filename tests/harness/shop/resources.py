@@ -2,20 +2,27 @@
 
 The shop keeps all its records, so its disks grow with the traffic. For them the rule is that the growth does not speed
 up.
+
+A slow leak is small beside the memory of a whole node, so the anonymous memory of each process is judged too.
 """
 
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
+from itertools import pairwise
 from pathlib import Path
-from statistics import median
+from statistics import median_low
 from typing import NamedTuple
 
-from harness.processes import descendants, usage
+from harness.processes import anonymous_bytes, descendants, usage
 from harness.shop.application import Shop
 
 MIB = 2**20
+SAMPLE_SECONDS = 10.0
 MEMORY_GROWTH_MAX = 0.1
+LEAK_BYTES_PER_MINUTE = MIB
+"""Bounded caches of keys and the fragmentation of the heap add up to half of that in the first half hour."""
+PERIODS = 6
 DESCRIPTOR_GROWTH_MAX = 0.1
 DESCRIPTORS_OF_CLIENTS = 10
 """Connections come and go."""
@@ -28,6 +35,8 @@ class Sample(NamedTuple):
     resident_bytes: int
     descriptors: int
     disk_bytes: int
+    anonymous_bytes: dict[str, int]
+    """Of each of the processes."""
 
 
 def take_samples(shop: Shop) -> dict[str, Sample]:
@@ -38,12 +47,14 @@ def take_samples(shop: Shop) -> dict[str, Sample]:
         if program.process is None:
             continue
         resident_bytes = descriptors = 0
+        anonymous = {}
         for pid in (program.process.pid, *descendants(program.process.pid)):
             with suppress(FileNotFoundError, ProcessLookupError):
                 resident_bytes += usage(pid).resident_bytes
                 descriptors += len(os.listdir(f"/proc/{pid}/fd"))
+                anonymous[f"{_module_of(pid)} {pid}"] = anonymous_bytes(pid)
         disk_bytes = _disk_bytes(directories[program.name]) if program.name in directories else 0
-        samples[program.name] = Sample(resident_bytes, descriptors, disk_bytes)
+        samples[program.name] = Sample(resident_bytes, descriptors, disk_bytes, anonymous)
     return samples
 
 
@@ -61,15 +72,43 @@ def growth_breaches(name: str, samples: Sequence[Sample]) -> Iterator[str]:
         yield f"the disk of {name} grew by {earlier // MIB} MiB, and then by {later // MIB} MiB"
 
 
+def leaks(name: str, samples: Sequence[Sample]) -> Iterator[str]:
+    """Name the processes that grow from period to period, with at most one exception.
+
+    The first period is for filling caches. A single step is no leak: an allocator keeps the memory of a peak.
+    """
+    length = len(samples) // PERIODS
+    periods = [samples[number * length : (number + 1) * length] for number in range(1, PERIODS)]
+    growth_max = LEAK_BYTES_PER_MINUTE * length * SAMPLE_SECONDS / 60
+    for process in samples[-1].anonymous_bytes:
+        if any(process not in sample.anonymous_bytes for period in periods for sample in period):
+            continue  # It was started on demand.
+        sizes = [median_low(sample.anonymous_bytes[process] for sample in period) for period in periods]
+        if sum(later - earlier <= growth_max for earlier, later in pairwise(sizes)) <= 1:
+            yield f"{process} of {name} grows steadily: {', '.join(f'{size / MIB:.1f}' for size in sizes)} MiB"
+
+
 def describe(samples: dict[str, Sample]) -> str:
     return "; ".join(
-        f"{name} {sample.resident_bytes // MIB} MiB, {sample.descriptors} fds, disk {sample.disk_bytes // MIB} MiB"
+        f"{name} {sample.resident_bytes // MIB} MiB "
+        f"(anonymous {' + '.join(f'{size / MIB:.1f}' for size in sample.anonymous_bytes.values())}), "
+        f"{sample.descriptors} fds, disk {sample.disk_bytes // MIB} MiB"
         for name, sample in samples.items()
     )
 
 
 def _typical(samples: Sequence[Sample]) -> Sample:
-    return Sample(*(int(median(values)) for values in zip(*samples, strict=True)))
+    return Sample(
+        resident_bytes=median_low(sample.resident_bytes for sample in samples),
+        descriptors=median_low(sample.descriptors for sample in samples),
+        disk_bytes=median_low(sample.disk_bytes for sample in samples),
+        anonymous_bytes={},
+    )
+
+
+def _module_of(pid: int) -> str:
+    arguments = Path(f"/proc/{pid}/cmdline").read_text().split("\0")
+    return arguments[arguments.index("-m") + 1] if "-m" in arguments else "process"
 
 
 def _disk_bytes(root: Path) -> int:

@@ -1,7 +1,7 @@
 """A drill as in docs/operate/recover.md: the shop is restored to a moment under traffic, and goes on from there.
 
-The drill has a database of its own, into which the sink writes the reports again. The capture stays paused, because
-the shop's database was not rolled back.
+The database has outlived the old cluster. First the capture stays paused, so that the results are those of the moment.
+Then it finds the gap in the database's log, and reads the tables again.
 """
 
 import json
@@ -9,19 +9,19 @@ import shutil
 import time
 from collections.abc import Callable
 from dataclasses import dataclass, replace
-from pathlib import Path
 from random import Random
 
 from harness.processes import wait_until
 from harness.shop.application import Shop, new_shop
 from harness.shop.cluster import KEY_STORES
 from harness.shop.health import PATIENCE_SECONDS
-from harness.shop.journal import Journal, now_ms
+from harness.shop.journal import Change, Journal, now_ms
 from harness.shop.oracle import expected_results
 from harness.shop.results import read_avro, read_change_events, read_receipts, wait_for_results
 from harness.shop.workload import Workload
 
 TRAFFIC_SECONDS = 10.0
+GAP = r"connector shop-capture has failed: .*reset the offsets"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -49,19 +49,20 @@ def wait_for_backup(shop: Shop, moment: Moment) -> None:
     wait_until(has_later_point, seconds=PATIENCE_SECONDS, what="a restore point after the moment", pause=5)
 
 
-def run_drill(
-    source: Shop, journal: Journal, moment: Moment, postgres: Path, random: Random, *, say: Callable[[str], None]
-) -> None:
+def run_drill(source: Shop, journal: Journal, moment: Moment, random: Random, *, say: Callable[[str], None]) -> None:
+    """`source` no longer runs."""
     home = source.home / "drill"
     home.mkdir()
     for name in KEY_STORES:
         shutil.copy(source.home / name, home)
-    with new_shop(home, postgres, voters=1, service_nodes=(1,)) as shop:
+    with new_shop(home, source.database, voters=1, service_nodes=(1,)) as shop:
         admin = shop.cluster.admin
         report = admin.json(
             "backup", "restore", source.backup_location, "--data", shop.cluster.data(1), "--at", moment.ms
         )
-        say(f"restored, with the deviations {report['deviations']}")
+        # No deviation excuses a result. A query that falls back to an earlier point has to catch up.
+        deviations = {deviation["cause"]: len(deviation["topics"]) for deviation in report["deviations"]}
+        say(f"restored; the topics that deviate, by cause: {deviations}")
         shop.cluster.start()
         restored = _restored_journal(shop, journal, moment)
         say(f"it has {len(restored.changes)} changes and {len(restored.clicks)} clicks")
@@ -74,15 +75,36 @@ def run_drill(
             (shop.outbox / f"{number}.txt").write_text(moment.receipts_after[number])
         for worker in shop.workers:
             worker.start()
+        shop.database.value("DROP DATABASE reports WITH (FORCE)")
+        shop.database.value("CREATE DATABASE reports")
         admin.run("connect", "offsets", "shop-reports", "--reset", "--yes")
         admin.run("connect", "resume", "shop-reports")
         wait_for_results(shop, restored)
 
-        say("its results are equal; it gets further clicks, repeats of old ones, and purchases")
-        with Workload(shop, restored, random).running(changes_database=False):
+        say("its results are those of the moment; the capture resumes")
+        admin.run("connect", "resume", "shop-capture")
+        if len(restored.changes) < len(journal.changes):
+            say(f"  health: {shop.health.wait_until_named(GAP)}")
+        admin.run("connect", "offsets", "shop-capture", "--reset", "--yes")
+        restored.changes += _snapshot(journal, restored)
+        wait_for_results(shop, restored)
+
+        say("its results are those of the database; it gets further traffic")
+        with Workload(shop, restored, random).running():
             time.sleep(TRAFFIC_SECONDS)
         wait_for_results(shop, restored)
         shop.health.wait_until_clean()
+
+
+def _snapshot(journal: Journal, restored: Journal) -> list[Change]:
+    """Return the rows that the database has now, and a deletion for each other row that was restored."""
+    rows = {(change.table, change.key): change for change in journal.changes}
+    known = {(change.table, change.key): change.row for change in restored.changes}
+    return [
+        replace(change, is_snapshot=change.row is not None)
+        for key, change in rows.items()
+        if change.row is not None or known.get(key) is not None
+    ]
 
 
 def _restored_journal(shop: Shop, journal: Journal, moment: Moment) -> Journal:

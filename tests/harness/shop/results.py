@@ -53,7 +53,8 @@ def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -
                 cashback[event["order_id"]].append((customer, event["cents"]))
     payments = Counter(payment["order_id"] for payment in read_avro(shop, "shop.payments"))
     events = list(read_change_events(shop))
-    # After a change of a column's type the connector reads the table again, and each paid row is another job.
+    # After a migration or a gap the connector reads the table again, and each paid row is another job. That is how the
+    # orders of a gap get their jobs. Receipts and cashback must be there once all the same.
     reread = (event.row for event in events if event.is_snapshot and event.table == "orders" and event.row)
     payments.subtract(row["id"] for row in reread if row["status"] == "paid")
     captured = defaultdict(list)

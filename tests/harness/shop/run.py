@@ -9,11 +9,12 @@ from random import Random
 
 from harness.processes import wait_until
 from harness.shop import resources
-from harness.shop.application import PERMISSIONS, Shop, new_shop
+from harness.shop.application import PERMISSIONS, Shop, new_database, new_shop
 from harness.shop.faults import REPEATABLE, SMALL_DISK_NODE, Fault, Faults
 from harness.shop.health import PATIENCE_SECONDS
 from harness.shop.journal import Journal
 from harness.shop.oracle import Results
+from harness.shop.resources import SAMPLE_SECONDS
 from harness.shop.restore import Moment, run_drill, take_moment, wait_for_backup
 from harness.shop.results import read_topic, wait_for_results
 from harness.shop.workload import Workload, fill_catalog
@@ -22,8 +23,7 @@ from harness.small_disks import SmallDisk
 DISK_BYTES = 2**30
 DISK_BYTES_PER_SECOND = 2**19
 """The small disk is larger in a long run, because the shop keeps all records."""
-SAMPLE_SECONDS = 10.0
-SAMPLES_MIN = 60
+SAMPLES_MIN = 120
 """A shorter time without faults says nothing about leaks."""
 
 
@@ -45,7 +45,10 @@ class Settings:
 def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str], None]) -> tuple[Journal, Results]:
     """Return the journal and the results, which agree. Raises `AssertionError` or `TimeoutError` otherwise."""
     random = Random(settings.seed)
-    with new_shop(home, postgres, voters=3, service_nodes=settings.service_nodes) as shop:
+    with (
+        new_database(postgres) as database,
+        new_shop(home, database, voters=3, service_nodes=settings.service_nodes) as shop,
+    ):
         journal = fill_catalog(shop, random)
         capacity = DISK_BYTES + round(DISK_BYTES_PER_SECOND * (settings.fault_seconds + settings.calm_seconds))
         disk = SmallDisk(shop.cluster.data(SMALL_DISK_NODE), capacity)
@@ -59,6 +62,8 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
         with workload.running():
             moment = _inflict(faults, settings)
             growth = _watch_resources(shop, workload, settings.calm_seconds, say)
+        for breach in growth:
+            say(breach)
         say(f"{len(journal.changes)} changes, {len(journal.clicks)} clicks and {len(journal.purchases)} purchases")
         results = wait_for_results(shop, journal)
         shop.health.wait_until_clean()
@@ -66,9 +71,9 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
         say("the results are equal, health is clean, and the cluster matches the manifest")
         if settings.restores:
             wait_for_backup(shop, moment)
-    if settings.restores:
-        run_drill(shop, journal, moment, postgres, random, say=say)
-        say("the restored results are equal, and health is clean")
+            shop.kill()
+            run_drill(shop, journal, moment, random, say=say)
+            say("the restored results are equal, and health is clean")
     assert not growth, "\n".join(growth)
     return journal, results
 
@@ -122,4 +127,5 @@ def _watch_resources(shop: Shop, workload: Workload, seconds: float, say: Callab
             say(resources.describe(samples))
     if seconds < SAMPLES_MIN * SAMPLE_SECONDS:
         return []
-    return [breach for name, samples in history.items() for breach in resources.growth_breaches(name, samples)]
+    rules = (resources.growth_breaches, resources.leaks)
+    return [breach for name, samples in history.items() for rule in rules for breach in rule(name, samples)]

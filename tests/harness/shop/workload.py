@@ -9,11 +9,12 @@ import runpy
 import sys
 import threading
 import time
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
 from http import HTTPStatus
 from http.client import HTTPException
+from itertools import count
 from random import Random
 from unittest.mock import patch
 
@@ -51,16 +52,16 @@ class Workload:
         self._shop = shop
         self._journal = journal
         self._random = random
+        used_ids = (int(change.key) for change in journal.changes if change.table == "orders")
+        self._order_ids = count(max(used_ids, default=0) + 1)
         self._last_customer = CUSTOMERS[0]
         self._stopping = threading.Event()
         self._threads: list[Future[None]] = []
 
     @contextmanager
-    def running(self, *, changes_database: bool = True) -> Iterator[None]:
+    def running(self) -> Iterator[None]:
         """Leaving it waits for the writes that are under way."""
-        actors: list[Callable[[Random], None]] = [self._click, self._spend, self._spend]
-        if changes_database:
-            actors.append(self._change_database)
+        actors = (self._click, self._spend, self._spend, self._change_database)
         login = json.dumps(self._shop.cluster.logins["shop"].client)
         with patch.dict(os.environ, SHOP_KAFKA_SETTINGS=login), ThreadPoolExecutor(len(actors)) as pool:
             self._threads = [pool.submit(actor, Random(self._random.getrandbits(64))) for actor in actors]
@@ -100,13 +101,13 @@ class Workload:
 
     def _next_change(self, random: Random, orders: dict[int, Row]) -> Change:
         """Return a change that gives a row other values. `orders` are those that may still change."""
-        number = len(self._journal.changes)
         kind = random.choices(("place", "advance", "exchange", "delete", "recategorize"), (35, 45, 7, 8, 5))[0]
         if kind == "recategorize":
             sku = random.choice(SKUS)
             category = _another(random, CATEGORIES, self._category_of(sku))
             return Change(table="products", key=sku, row={"sku": sku, "category": category})
         if kind == "place" or not orders:
+            number = next(self._order_ids)
             customer, cents = random.choice(CUSTOMERS), random.randint(1, random.choice((10_000, self.cents_max)))
             order = {"id": number, "customer": customer, "sku": random.choice(SKUS), "cents": cents, "status": "placed"}
         else:
