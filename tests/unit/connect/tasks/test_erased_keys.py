@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.http_stub import Reply, Request, http_stub
 from ottla.client import ConsumerRecord
 from ottla.connect.api import BadRecordError
 from ottla.connect.config.connector_config import ConnectorConfig
@@ -107,3 +108,25 @@ def test_an_erasure_that_the_task_refuses_is_counted(tmp_path: Path) -> None:
     ) as sink:
         sink.consume([erasure(b'{"other": 1}', 0)])
         assert sink._policy.dropped() == ONE_UNAPPLIED
+
+
+def refuse(request: Request) -> Reply:
+    """Refuse each record of the HTTP sink and of the Elasticsearch sink."""
+    if request.target == "/_bulk":
+        item = {"status": 400, "error": {"type": "illegal_argument_exception", "reason": "no"}}
+        return Reply(200, {"items": [{"delete": item}] * len(request.body.splitlines())})
+    return Reply(403) if request.target.startswith("/users/") else Reply(200, {"t": {"mappings": {}}})
+
+
+@pytest.mark.parametrize("kind", ["http", "elasticsearch"])
+def test_a_refused_erasure_is_not_counted_as_a_skipped_record(kind: str) -> None:
+    with http_stub(refuse) as server:
+        if kind == "http":
+            settings = HTTP | {"http.api.url": server.url + "/users/${key}", "max.retries": "0"}
+            settings["behavior.on.error"], reason = "ignore", "behavior.on.error"
+        else:
+            settings = ELASTIC | {"connection.url": server.url}
+            settings["behavior.on.malformed.documents"], reason = "ignore", "rejected"
+        with SinkTester(COMMON | DELETE | settings) as sink:
+            sink.consume([erasure(b"ann", 0), ConsumerRecord("t", 0, 2, 7, b"bob", None)])
+            assert sink._policy.dropped() == ONE_UNAPPLIED | {reason: 1}

@@ -311,6 +311,6 @@ class BulkTask(ResumableTask[Action]):
         if behavior in ("fail", "report") or self._config[ERRORS_TOLERANCE] == "all":
             self.report(record, error)
         else:
-            self.context.dropped("rejected")
+            self.drop(record, error, "rejected")
         if behavior == "warn":
             self.log_skipped(record, str(error))

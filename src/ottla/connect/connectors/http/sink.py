@@ -210,7 +210,7 @@ class HttpTask(ResumableTask[Request]):
             if behavior == "fail" or self._config[ERRORS_TOLERANCE] == "all":
                 self.report(record, error)
             else:
-                self.context.dropped("behavior.on.error")
+                self.drop(record, error, "behavior.on.error")
             if behavior == "log":
                 self.log_skipped(record, str(error))
 

@@ -7,6 +7,7 @@ from typing import Generic, TypeVar
 
 from ottla.connect.api import RetriableError, SinkContext, SinkRecord, SinkTask
 from ottla.runtime.logging import get_logger
+from ottla.wire.conditions import is_erasure
 
 log = get_logger(__name__)
 
@@ -51,6 +52,13 @@ class ResumableTask(SinkTask, Generic[Work]):
         """Apply the error policy to a bad record."""
         self.context.report(record, error)
         self._reports.append((record, error))
+
+    def drop(self, record: SinkRecord, error: Exception, reason: str) -> None:
+        """Count a record that a setting skips. A refused erasure is reported, because the target keeps the key."""
+        if record.original is not None and is_erasure(record.original.value, record.original.headers):
+            self.report(record, error)
+        else:
+            self.context.dropped(reason)
 
     def log_skipped(self, record: SinkRecord, reason: str) -> None:
         topic, partition = record.topic_partition
