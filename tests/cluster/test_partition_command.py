@@ -140,8 +140,13 @@ def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ot
             move = ("partition", "move", "--from", "2", "--throttle", "20M", "--yes")
             ottla(*move, "--topic", slow, "--no-wait")
             wait_until(lambda: throttled(admin, slow) == [slow, "1", "3"], seconds=SECONDS, what="the throttle")
+            ottla("topic", "alter", topic, "-c", "leader.replication.throttled.replicas=0:9")
+            wait_until(lambda: topic in throttled(admin, topic), seconds=SECONDS, what="the user's throttle")
             assert b"removed the throttle" in ottla("partition", "wait").stderr
             wait_until(lambda: throttled(admin, slow) == [], seconds=SECONDS, what="the removal of the throttle")
+            assert throttled(admin, topic) == [topic]
+            ottla("partition", "wait", "--remove-all-throttles")
+            wait_until(lambda: throttled(admin, topic) == [], seconds=SECONDS, what="the removal of the user's")
             left = ottla(*move, "--topic", topic, "--topic", alone, code=1)
             assert f"no leader to replicate from): {alone}-0".encode() in left.stderr
             assert replicas(ottla, topic) == [[1, 3], [1, 3]]

@@ -357,7 +357,7 @@ async def _leaders(info: ClusterInfo, topics: "Sequence[TopicMetadata]") -> list
 async def _moves(admin: "Admin") -> list[HealthRow]:
     """Find moves of replicas that cannot end, and throttles that were left behind."""
     from ottla.operations.partitions import moves_in_progress
-    from ottla.operations.reassignment import throttles
+    from ottla.operations.reassignment import throttled_topics
 
     moves = await moves_in_progress(admin)
     stuck = sorted(str(partition) for partition, move in moves.items() if set(move.adding) & set(move.removing))
@@ -368,8 +368,12 @@ async def _moves(admin: "Admin") -> list[HealthRow]:
         return [problem("moves", said, "`ottla partition cancel` cancels them.")]
     if moves:
         return [ok("moves", f"{count_text(len(moves), 'partition')} being reassigned")]
-    if await throttles(admin):
+    throttled = await throttled_topics(admin)
+    if throttled.by_ottla or throttled.by_others:
         fix = "`ottla partition wait` removes it."
+        if not throttled.by_ottla:
+            topics = shown_names(throttled.by_others)
+            fix = f"`ottla partition wait --remove-all-throttles` removes it, if you did not intend it for {topics}."
         return [warning("moves", "no reassignment in progress, but replication is still throttled", fix)]
     return [ok("moves", "no reassignment in progress")]
 

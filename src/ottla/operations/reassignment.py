@@ -2,12 +2,17 @@
 
 A throttle is set as Apache Kafka's own tool sets it: a rate on the live brokers, and the throttled replicas on the
 topics. It is removed when none of these replicas is being added any more.
+
+These settings have no owner. So Ottla writes its rates and broker ids with a leading zero, as in ``050000000`` and
+``7:03``. Brokers read the same numbers, and keep the text. Any later run can then tell these settings from the user's,
+and a rate that the user overwrites becomes the user's.
 """
 
 import re
-from collections.abc import Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
-from typing import Any, Final
+from typing import Any, Final, NamedTuple
 
 import msgspec
 
@@ -20,11 +25,20 @@ from ottla.operations.partitions import ClusterSnapshot, moves_in_progress
 from ottla.operations.reassignment_plan import Plan
 from ottla.operations.rows import MoveRow
 from ottla.settings.properties import decode_marked
+from ottla.settings.values import parse_list
 from ottla.wire.balancer import BalancerStatus
 
 RATES: Final = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
+ALL_REPLICAS: Final = "*"
 Changes = dict[ConfigResource, dict[str, str | ConfigChange | None]]
-Settings = dict[ConfigResource, dict[str, str]]
+Settings = dict[tuple[ConfigResource, str], str]
+"""Values by their resource and name."""
+
+
+class ThrottledTopics(NamedTuple):
+    by_ottla: list[str]
+    by_others: list[str]
+    """By the user, by Apache Kafka's tool, or by Ottla 0.4.0 and earlier."""
 
 
 class _Line(msgspec.Struct):
@@ -86,7 +100,7 @@ async def start(
 ) -> dict[str, KafkaError]:
     """Start the moves of a plan. Return the errors of the rejected partitions."""
     if throttle is not None:
-        await alter_throttles(admin, _throttle(picture, plan, throttle), warn)
+        await set_rate(admin, await throttle_replicas(admin, picture, plan), throttle, warn, replaces_own=True)
     if moving := [partition for partition in plan if partition in picture.moves]:
         # Apache Kafka 4.3.1 never ends a move whose new target is the old place, so the first move is taken back.
         await admin.alter_reassignments(dict.fromkeys(moving))
@@ -103,55 +117,137 @@ async def balancer_status(admin: Admin) -> BalancerStatus | None:
     return None if status is None or status.state == "off" else status
 
 
+async def cancel(admin: Admin, partitions: Sequence[TopicPartition], warn: Warn) -> dict[str, KafkaError | None]:
+    """Cancel moves, and remove their throttle. Return the outcome for each partition."""
+    outcomes = await admin.alter_reassignments(dict.fromkeys(partitions))
+    ended = ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
+    await remove_throttle(admin, warn)
+    return {
+        str(partition): None if error is None or error.code is ended else error for partition, error in outcomes.items()
+    }
+
+
+async def throttle_replicas(admin: Admin, picture: ClusterSnapshot, plan: Plan) -> set[int]:
+    """List the replicas that a plan copies as throttled. Return the live brokers that need a rate for that."""
+    added: defaultdict[tuple[ConfigResource, str], list[str]] = defaultdict(list)
+    brokers: set[int] = set()
+    for partition, replicas in sorted(plan.items()):
+        senders = picture.partitions[partition].replicas
+        if receivers := [replica for replica in replicas if replica not in senders]:
+            brokers.update(senders, receivers)
+            for name, listed in zip(THROTTLED_REPLICAS, (senders, receivers), strict=True):
+                setting = ConfigResource("topic", partition.topic), name
+                added[setting] += [_entry(partition.partition, broker) for broker in listed]
+    lists = await _throttled_replicas(admin)
+    changes: Changes = {}
+    for (topic, name), entries in added.items():
+        if ALL_REPLICAS not in parse_list(lists.get((topic, name), "")):
+            changes.setdefault(topic, {})[name] = ConfigChange("append", ",".join(entries))
+    if changes:
+        raise_first(await admin.alter_configs(changes))
+    return brokers & picture.racks.keys()
+
+
+async def set_rate(admin: Admin, brokers: Collection[int], rate: int, warn: Warn, *, replaces_own: bool) -> None:
+    """Set the rates of these brokers. ``replaces_own`` decides about a rate that a broker has from the user."""
+    rates = await _rates(admin)
+    changes: Changes = {}
+    for broker in (ConfigResource("broker", str(broker_id)) for broker_id in sorted(brokers)):
+        for name in RATES:
+            present = rates.get((broker, name))
+            if present is not None and not _is_ottlas(present):
+                if not replaces_own:
+                    warn(f"broker {broker.name} keeps its own {name}={present}")
+                    continue
+                warn(
+                    f"the throttle replaces a rate of broker {broker.name}; after the move, set it again with "
+                    f"`ottla config set broker {broker.name} {name}={present}`"
+                )
+            changes.setdefault(broker, {})[name] = f"0{rate}"
+    await _alter(admin, changes, warn)
+
+
 async def remove_throttle(admin: Admin, warn: Warn) -> bool:
-    """Remove the throttles of all brokers and topics, if no move needs them. Return True if there were any."""
-    changes = await throttles(admin)
-    if not changes or await is_throttling(admin, await moves_in_progress(admin)):
+    """Remove what Ottla has set for the moves that have ended. Return True if there was anything."""
+    lists = await _throttled_replicas(admin)
+    moves = await moves_in_progress(admin)
+    moving = {(partition.topic, str(partition.partition)) for partition in _throttled(moves, lists)}
+    changes: Changes = {}
+    for (topic, name), text in lists.items():
+        entries = parse_list(text)
+        ended = [entry for entry in _ottlas_entries(text) if (topic.name, entry.partition(":")[0]) not in moving]
+        if ended:
+            is_all = len(ended) == len(entries)
+            changes.setdefault(topic, {})[name] = None if is_all else ConfigChange("subtract", ",".join(ended))
+    if not moving:
+        for (broker, name), rate in (await _rates(admin)).items():
+            if _is_ottlas(rate):
+                changes.setdefault(broker, {})[name] = None
+    await _alter(admin, changes, warn)
+    return bool(changes)
+
+
+async def remove_all_throttles(admin: Admin, warn: Warn) -> bool:
+    """Remove the user's throttles too, if no move needs any. Return True if there were any."""
+    lists = await _throttled_replicas(admin)
+    if _throttled(await moves_in_progress(admin), lists):
         return False
-    await alter_throttles(admin, changes, warn)
-    return True
+    changes: Changes = {}
+    for resource, name in lists | await _rates(admin):
+        changes.setdefault(resource, {})[name] = None
+    await _alter(admin, changes, warn)
+    return bool(changes)
 
 
 async def is_throttling(admin: Admin, moves: Mapping[TopicPartition, Reassignment]) -> bool:
-    """Return True if Kafka's throttle covers any of these moves. The continuous balancer may move other replicas of the
-    same topics, with a throttle of its own."""
-    topics = {ConfigResource("topic", partition.topic) for partition in moves}
-    described = await admin.describe_configs(topics, names=THROTTLED_REPLICAS) if topics else {}
-    listed = {
-        resource.name: {_plain(replica) for entry in entries for replica in (entry.value or "").split(",")}
-        for resource, entries in described.items()
-        if not isinstance(entries, KafkaError)
-    }
-    return any(
-        not listed.get(partition.topic, set()).isdisjoint(("*", f"{partition.partition}:{broker}"))
+    """Return True if Kafka's throttle covers any of these moves."""
+    return bool(_throttled(moves, await _throttled_replicas(admin)))
+
+
+async def throttled_topics(admin: Admin) -> ThrottledTopics:
+    """Return the topics with throttled replicas. Without these, a broker's rate limits nothing."""
+    by_ottla, by_others = set(), set()
+    for (topic, _), text in (await _throttled_replicas(admin)).items():
+        ottlas = _ottlas_entries(text)
+        if ottlas:
+            by_ottla.add(topic.name)
+        if len(ottlas) < len(parse_list(text)):
+            by_others.add(topic.name)
+    return ThrottledTopics(sorted(by_ottla), sorted(by_others))
+
+
+def _throttled(moves: Mapping[TopicPartition, Reassignment], lists: Settings) -> list[TopicPartition]:
+    """Return the moves that add a throttled replica. The continuous balancer may move other replicas of the same
+    topics, with a throttle of its own."""
+    listed: defaultdict[str, set[str]] = defaultdict(set)
+    for (topic, _), text in lists.items():
+        listed[topic.name].update(re.sub(r"\b0+(?=\d)", "", entry) for entry in parse_list(text))
+    return [
+        partition
         for partition, move in moves.items()
         for broker in move.adding
-    )
+        if not listed[partition.topic].isdisjoint((ALL_REPLICAS, f"{partition.partition}:{broker}"))
+    ]
 
 
-def _plain(replica: str) -> str:
-    """Return an entry of a list of throttled replicas without leading zeros (``membership.drain_throttle``)."""
-    return re.sub(r"\b0+(?=\d)", "", replica.strip())
+def _entry(partition: int, broker: int) -> str:
+    return f"{partition}:0{broker}"
 
 
-async def throttles(admin: Admin) -> Changes:
-    """Return the changes that remove all throttles of moves.
-
-    A rate without throttled replicas limits nothing, so brokers are asked only if there are such replicas.
-    """
-    found = await throttled_replicas(admin)
-    if found:
-        found |= await throttle_rates(admin)
-    return {resource: dict.fromkeys(settings) for resource, settings in found.items()}
+def _ottlas_entries(text: str) -> list[str]:
+    return [entry for entry in parse_list(text) if _is_ottlas(entry.partition(":")[2])]
 
 
-async def throttled_replicas(admin: Admin) -> Settings:
-    """Return the lists of throttled replicas that topics have."""
+def _is_ottlas(number: str) -> bool:
+    return number.startswith("0") and number != "0"
+
+
+async def _throttled_replicas(admin: Admin) -> Settings:
     topics = [ConfigResource("topic", topic.name) for topic in await admin.list_topics(internal=True)]
     return _own(await admin.describe_configs(topics, names=THROTTLED_REPLICAS), "topic") if topics else {}
 
 
-async def throttle_rates(admin: Admin) -> Settings:
+async def _rates(admin: Admin) -> Settings:
     """Return the rates that are set on single brokers. A broker that does not answer is left out."""
     found: Settings = {}
     for broker in (await admin.describe_cluster()).brokers:
@@ -161,7 +257,7 @@ async def throttle_rates(admin: Admin) -> Settings:
     return found
 
 
-async def alter_throttles(admin: Admin, changes: Changes, warn: Warn) -> None:
+async def _alter(admin: Admin, changes: Changes, warn: Warn) -> None:
     """Make the changes. Only a broker itself can change its rate, so one that does not answer is left out."""
     for resource, rates in changes.items():
         if resource.kind == "broker":
@@ -175,58 +271,15 @@ async def alter_throttles(admin: Admin, changes: Changes, warn: Warn) -> None:
 
 def _own(configs: Mapping[ConfigResource, list[ConfigValue] | KafkaError], source: str) -> Settings:
     """Return the values that each resource has of its own, as they were written."""
-    found = {
-        resource: {entry.name: _as_written(entry) for entry in entries if entry.source_name == source and entry.value}
+    return {
+        (resource, entry.name): _as_written(entry)
         for resource, entries in configs.items()
         if not isinstance(entries, KafkaError)
+        for entry in entries
+        if entry.source_name == source and entry.value
     }
-    return {resource: values for resource, values in found.items() if values}
 
 
 def _as_written(entry: ConfigValue) -> str:
     """Return the first synonym, because a broker may show the value itself as a parsed number."""
     return (entry.synonyms[0].value if entry.synonyms else entry.value) or ""
-
-
-async def cancel(admin: Admin, partitions: Sequence[TopicPartition], warn: Warn) -> dict[str, KafkaError | None]:
-    """Cancel moves, and remove their throttle. Return the outcome for each partition."""
-    outcomes = await admin.alter_reassignments(dict.fromkeys(partitions))
-    ended = ErrorCode.NO_REASSIGNMENT_IN_PROGRESS
-    # Any other throttle is the user's own.
-    if await _is_any_listed(admin, partitions):
-        await remove_throttle(admin, warn)
-    return {
-        str(partition): None if error is None or error.code is ended else error for partition, error in outcomes.items()
-    }
-
-
-async def _is_any_listed(admin: Admin, partitions: Sequence[TopicPartition]) -> bool:
-    """Return True if a list of throttled replicas names one of these partitions. Ottla never writes ``*``."""
-    listed = {
-        (topic.name, _plain(entry).partition(":")[0])
-        for topic, lists in (await throttled_replicas(admin)).items()
-        for entry in ",".join(lists.values()).split(",")
-    }
-    return any((partition.topic, str(partition.partition)) in listed for partition in partitions)
-
-
-def _throttle(picture: ClusterSnapshot, plan: Plan, rate: int) -> Changes:
-    """Return the settings that limit the copying for a plan, and nothing else."""
-    brokers: set[int] = set()
-    sending: dict[str, list[str]] = {}
-    receiving: dict[str, list[str]] = {}
-    for partition, replicas in sorted(plan.items()):
-        before = picture.partitions[partition].replicas
-        new = [replica for replica in replicas if replica not in before]
-        if new:
-            brokers.update(before, new)
-            sending.setdefault(partition.topic, []).extend(f"{partition.partition}:{broker_id}" for broker_id in before)
-            receiving.setdefault(partition.topic, []).extend(f"{partition.partition}:{broker_id}" for broker_id in new)
-    alive = sorted(brokers & picture.racks.keys())
-    changes: Changes = {ConfigResource("broker", str(broker)): dict.fromkeys(RATES, str(rate)) for broker in alive}
-    for topic, senders in sending.items():
-        changes[ConfigResource("topic", topic)] = {
-            name: ConfigChange("append", ",".join(replicas))
-            for name, replicas in zip(THROTTLED_REPLICAS, (senders, receiving[topic]), strict=True)
-        }
-    return changes

@@ -85,7 +85,7 @@ class Cluster:
         self.groups: list[GroupListing] = []
         self.min_isr = 2
         self.moves: dict[TopicPartition, Reassignment] = {}
-        self.throttled = False
+        self.throttled = ""
         self.balancer: BalancerStatus | None = None
         self.refused: KafkaError | None = None
 
@@ -128,7 +128,7 @@ class Cluster:
 
     async def describe_configs(self, resources: Sequence[ConfigResource], *, names: Sequence[str]) -> dict[Any, Any]:
         throttle = "throttled" in names[0]
-        value = "*" if throttle else str(self.min_isr)
+        value = self.throttled if throttle else str(self.min_isr)
         found = ConfigValue(name=names[0], value=value, source=1 if throttle else 5, read_only=False, sensitive=False)
         return {one: [] if throttle and not self.throttled else [found] for one in resources}
 
@@ -418,7 +418,9 @@ def test_leaders_and_groups() -> None:
 
 def test_moves() -> None:
     cluster = Cluster()
-    cluster.throttled = True
+    cluster.throttled = "*"
+    assert "replication is still throttled | `ottla partition wait --remove-all-throttles`" in found(cluster)[1]
+    cluster.throttled = "0:1,0:02"
     assert "replication is still throttled | `ottla partition wait`" in found(cluster)[1]
     place = TopicPartition("orders", 0)
     cluster.moves = {place: Reassignment(replicas=(1, 2, 3), adding=(3,), removing=(2,))}

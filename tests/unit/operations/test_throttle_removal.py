@@ -1,6 +1,6 @@
 """The throttle of a reassignment lasts as long as the moves that it covers.
 
-Covers: operations/reassignment, operations/membership/drain_throttle.
+Covers: operations/reassignment.
 """
 
 from collections.abc import Iterable, Mapping, Sequence
@@ -13,13 +13,20 @@ from ottla.balancing.cluster import Placement
 from ottla.client import Admin, ConfigChange, ConfigResource, ConfigValue, Reassignment
 from ottla.client._admin.configs import ConfigSynonym
 from ottla.model import TopicPartition
-from ottla.operations.membership.drain_throttle import DrainThrottle
 from ottla.operations.partitions import ClusterSnapshot
-from ottla.operations.reassignment import cancel, remove_throttle
+from ottla.operations.reassignment import (
+    cancel,
+    remove_all_throttles,
+    remove_throttle,
+    set_rate,
+    start,
+    throttle_replicas,
+)
 from ottla.replication.throttle import is_throttled
 
 FOLLOWERS = "follower.replication.throttled.replicas"
 RATE = "follower.replication.throttled.rate"
+MOVED = TopicPartition("orders", 1)
 TOPIC_SOURCE = 1
 BROKER_SOURCE = 2
 
@@ -50,7 +57,7 @@ class OneMove:
         return dict.fromkeys(changes)
 
 
-@pytest.mark.parametrize(("before", "after"), [("0:2,1:4", "0:2,1:4"), ("*", "*"), ("1:04", "1:04"), ("0:4,1:2", None)])
+@pytest.mark.parametrize(("before", "after"), [("1:02,1:04", "1:02,1:04"), ("*", "*"), ("0:04,1:02", None)])
 async def test_another_move_of_the_same_topic_does_not_keep_a_throttle(before: str, after: str | None) -> None:
     cluster = OneMove(before)
     await remove_throttle(cast("Admin", cluster), pytest.fail)
@@ -75,7 +82,7 @@ class Configured:
 
     async def alter_reassignments(self, cancelled: Mapping[TopicPartition, None]) -> dict[TopicPartition, None]:
         self.moves = {partition: move for partition, move in self.moves.items() if partition not in cancelled}
-        return dict(cancelled)
+        return dict.fromkeys(cancelled)
 
     async def describe_configs(
         self, resources: Iterable[ConfigResource], *, names: Sequence[str]
@@ -108,16 +115,37 @@ class Configured:
         return dict.fromkeys(changes)
 
 
-@pytest.mark.parametrize(("listed", "stays"), [("0:3,11:3", True), ("*", True), ("0:3,1:3", False), ("1:03", False)])
-@pytest.mark.parametrize("has_ended", [False, True])
-async def test_cancelling_a_move_without_a_throttle_removes_none(listed: str, *, stays: bool, has_ended: bool) -> None:
-    settings = {("3", RATE): "7", ("orders", FOLLOWERS): listed}
-    cluster = Configured(settings)
-    moved = TopicPartition("orders", 1)
-    if not has_ended:
-        cluster.moves = {moved: Reassignment(replicas=(3, 1), adding=(3,), removing=(1,))}
-    assert await cancel(cast("Admin", cluster), [moved], pytest.fail) == {"orders-1": None}
-    assert cluster.settings == (settings if stays else {})
+@pytest.mark.parametrize("listed", ["0:3,11:3", "*", "0:3,1:3"])
+@pytest.mark.parametrize("throttle", [None, 1000])
+async def test_a_cancelled_move_leaves_the_users_throttles(listed: str, throttle: int | None) -> None:
+    users = {("2", RATE): "7", ("orders", FOLLOWERS): listed}
+    cluster = Configured(users)
+    assert await start_move(cluster, throttle) == []
+    assert (cluster.settings == users) == (throttle is None)
+    cluster.moves = {MOVED: Reassignment(replicas=(3, 1), adding=(3,), removing=(1,))}
+    throttled = dict(cluster.settings)
+    await remove_throttle(cast("Admin", cluster), pytest.fail)
+    assert cluster.settings == throttled
+    assert await cancel(cast("Admin", cluster), [MOVED], pytest.fail) == {"orders-1": None}
+    assert cluster.settings == users
+    assert await remove_all_throttles(cast("Admin", cluster), pytest.fail)
+    assert cluster.settings == {}
+
+
+async def test_a_move_says_how_to_set_the_rate_again_that_it_replaces() -> None:
+    cluster = Configured({("3", RATE): "7"})
+    (said,) = await start_move(cluster, 1000)
+    assert said.endswith(f"`ottla config set broker 3 {RATE}=7`")
+    assert int(cluster.settings["3", RATE]) == 1000
+
+
+async def start_move(cluster: Configured, throttle: int | None) -> list[str]:
+    """Move a replica from broker 1 to broker 3. Return the warnings."""
+    placed = {MOVED: Placement(replicas=(1,), isr=(1,))}
+    snapshot = ClusterSnapshot(partitions=placed, racks=dict.fromkeys((1, 2, 3)), moves={}, offline=frozenset())
+    said: list[str] = []
+    await start(cast("Admin", cluster), snapshot, {MOVED: (3,)}, throttle, said.append)
+    return said
 
 
 async def start_drain(cluster: Configured, partition: int, rate: int) -> list[str]:
@@ -126,12 +154,14 @@ async def start_drain(cluster: Configured, partition: int, rate: int) -> list[st
     placed = {moved: Placement(replicas=(1, 2), isr=(1, 2))}
     snapshot = ClusterSnapshot(partitions=placed, racks=dict.fromkeys((1, 2, 3)), moves={}, offline=frozenset())
     said: list[str] = []
-    await DrainThrottle(cast("Admin", cluster), said.append).add(snapshot, {moved: (3, 2)}, rate)
+    admin = cast("Admin", cluster)
+    brokers = await throttle_replicas(admin, snapshot, {moved: (3, 2)})
+    await set_rate(admin, brokers, rate, said.append, replaces_own=False)
     return said
 
 
 async def end_drain(cluster: Configured) -> None:
-    await DrainThrottle(cast("Admin", cluster), pytest.fail).remove()
+    await remove_throttle(cast("Admin", cluster), pytest.fail)
 
 
 @pytest.mark.parametrize(

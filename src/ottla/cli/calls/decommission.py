@@ -28,7 +28,6 @@ from ottla.operations.membership.decommission import (
     drain_plan,
     next_step,
 )
-from ottla.operations.membership.drain_throttle import DrainThrottle
 from ottla.operations.membership.members import Member, Membership, read_membership
 from ottla.operations.partitions import min_isr, picture
 from ottla.operations.reassignment_plan import Plan
@@ -87,7 +86,6 @@ class Decommissioning:
         self._node_id = node_id
         self._options = options
         self._preferred = preferred
-        self._throttle = DrainThrottle(admin, say)
         self._is_throttle_removed = False
         self._is_vote_removed = False
         self._stop_awaited_since: float | None = None
@@ -145,7 +143,7 @@ class Decommissioning:
         departure = assessment.departure
         step = next_step(departure)
         if step not in (Step.RECORD, Step.DRAIN) and not self._is_throttle_removed:
-            await self._throttle.remove()
+            await reassignment.remove_throttle(self._admin, say)
             self._is_throttle_removed = True
         match step:
             case Step.RECORD:
@@ -176,18 +174,21 @@ class Decommissioning:
         self._is_throttle_removed = False
         if plan:
             say(f"moving {count_text(len(plan), 'replica')} off broker {self._node_id}")
-            await self._throttle.add(snapshot, plan, self._options.throttle)
+            await self._set_rate(await reassignment.throttle_replicas(self._admin, snapshot, plan))
             raise_first(await reassignment.start(self._admin, snapshot, plan, None, say))
         elif moving:
             say(f"waiting for {count_text(len(moving), 'replica')} to move off broker {self._node_id}")
             # The moves of the continuous balancer have their own rate, and nothing would remove this one.
             if await reassignment.is_throttling(self._admin, snapshot.moves):
-                await self._throttle.set_rate(snapshot.racks, self._options.throttle)
+                await self._set_rate(snapshot.racks)
         else:
             return
         await reassignment_progress.follow(self._admin, {*plan, *moving})
         # The next step reads a broker's metadata, which follows the controller's.
         await reassignment_progress.not_moved(self._admin, plan)
+
+    async def _set_rate(self, brokers: Collection[int]) -> None:
+        await reassignment.set_rate(self._admin, brokers, self._options.throttle, say, replaces_own=False)
 
     async def _remove_vote(self, node: Member) -> None:
         assert node.vote is not None
@@ -227,7 +228,7 @@ async def recommission(admin: Admin, cluster: Membership, node_id: int) -> bool:
     is_recorded = node_id in cluster.decommissioned
     if is_recorded:
         raise_first(await admin.alter_configs({ALL_BROKERS: {decommission_key(node_id): None}}))
-        await DrainThrottle(admin, say).remove()
+        await reassignment.remove_throttle(admin, say)
     node = cluster.members.get(node_id)
     is_cordoned = node is not None and node.product == "kafka" and node.setting(CORDONED) == "*"
     if is_cordoned:

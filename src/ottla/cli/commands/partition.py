@@ -288,10 +288,13 @@ def elect(
 
 
 @command.command()
+@click.option(
+    "--remove-all-throttles", is_flag=True, help="Also remove the throttles that you or other tools have set."
+)
 @connection_options
-def wait(*, connection: Connection) -> None:
+def wait(*, remove_all_throttles: bool, connection: Connection) -> None:
     """Wait for ongoing reassignments, then remove their throttle."""
-    run_client(_with(connection, _follow))
+    run_client(_with(connection, lambda admin: _follow(admin, remove_all_throttles=remove_all_throttles)))
 
 
 @command.command()
@@ -367,7 +370,6 @@ def _carry_out(
         code = say_outcomes("moved", await reassignment.start(admin, now, plan, throttle, say))
         if wait:
             await reassignment_progress.follow(admin, plan)
-            # Any other throttle is the user's own.
             if throttle is not None or plan.keys() & now.moves.keys():
                 await reassignment.remove_throttle(admin, say)
             others = await reassignment_progress.not_moved(admin, plan)
@@ -399,16 +401,22 @@ def _show_plan(now: "ClusterSnapshot", plan: "Plan", rows: list[MoveRow], output
         say(BALANCER_MAY_UNDO)
 
 
-async def _follow(admin: "Admin") -> None:
+async def _follow(admin: "Admin", *, remove_all_throttles: bool) -> None:
     from ottla.cli.calls import reassignment_progress
     from ottla.operations import reassignment
+    from ottla.operations.findings import shown_names
     from ottla.operations.partitions import moves_in_progress
 
     moves = await moves_in_progress(admin)
     await reassignment_progress.follow(admin, moves)
-    throttled = await reassignment.remove_throttle(admin, say)
+    remove = reassignment.remove_all_throttles if remove_all_throttles else reassignment.remove_throttle
+    throttled = await remove(admin, say)
     ended = f"{count_text(len(moves), 'partition')} moved" if moves else "no reassignment in progress"
     say(ended + ("; removed the throttle" if throttled else ""))
+    if not remove_all_throttles and (topics := (await reassignment.throttled_topics(admin)).by_others):
+        say(
+            f"kept the throttles that were set otherwise, of {shown_names(topics)}; --remove-all-throttles removes them"
+        )
 
 
 def _read_file(content: bytes) -> "Plan":

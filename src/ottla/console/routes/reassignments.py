@@ -98,13 +98,13 @@ async def start(request: Request, backends: Backends) -> MovesStarted:
 
 
 async def cancel(request: Request, backends: Backends) -> MovesCancelled:
-    """Cancel the reassignments in progress, if there are any, and remove the throttle."""
+    """Cancel the reassignments in progress with their throttle. If there are none, remove all throttles."""
     parameters(request, Input)
     moves, warnings = sorted(await moves_in_progress(backends.admin)), list[str]()
     if moves:
         raise_first(await reassignment.cancel(backends.admin, moves, warnings.append))
     else:
-        await reassignment.remove_throttle(backends.admin, warnings.append)
+        await reassignment.remove_all_throttles(backends.admin, warnings.append)
     return MovesCancelled(cancelled=len(moves), warnings=warnings)
 
 
