@@ -282,9 +282,10 @@ def erase(
 
     The topic needs ottla.key.index=true, and you need Delete on it. Reads by key omit the records at once. A tombstone
     with the key stays for consumers, and is removed within ottla.erasure.deadline.ms. Backups, mirrors and derived
-    topics keep their copies.
+    topics keep their copies; the command names the derived topics and the groups that have read NAME.
     """
     from ottla.cli.calls import erasure
+    from ottla.cli.calls.erasure_copies import copy_warnings
     from ottla.cli.records.display import DisplayOptions, Readable
     from ottla.cli.records.filters import literal_of
 
@@ -300,6 +301,8 @@ def erase(
     topics = list(dict.fromkeys(each.topic for each in requested))
     deadline = moment(max(each.deadline_ms for each in requested))
     say(f"erased the key in {' and '.join(topics)}; no file will have it after {deadline}")
+    for warning in run_client(copy_warnings(connection, name)):
+        say(warning)
     if wait:
         run_client(erasure.wait(connection, topics, for_tombstones=False))
         say("every replica has removed the records")
