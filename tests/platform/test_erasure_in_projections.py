@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import subprocess
 import sys
 from pathlib import Path
@@ -78,6 +79,10 @@ def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> Non
             assert PERSON.decode() not in str(rows)
             return {row["finding"].split()[0] for row in rows if WARNING in row["finding"]}
 
+        def old_readers() -> list[str]:
+            rows = ask(f"{urls['console']}/api/v1/health")["checks"]
+            return [f"{row['finding']}; {row['fix']}" for row in rows if "still read" in row["finding"]]
+
         def replaced_queries() -> list[str]:
             queries = ask(f"{urls['sql']}/ksql", {"ksql": "SHOW QUERIES;"})[0]["queries"]
             return [query["id"] for query in queries if query.get("recomputation") == "REPLACED"]
@@ -86,7 +91,11 @@ def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> Non
         ask(f"{urls['sql']}/ksql", {"ksql": QUERIES})
         add_sink(urls["connect"], "copy", "events", tmp_path)
         project(PERSON, b"1")
-        admin.erase_key("events", PERSON)
+        wait_until(lambda: admin.group_offsets("connect-copy"), seconds=SECONDS, what="the sink's commit")
+        wait_until(lambda: latest("BY_KIND", b"a"), seconds=SECONDS, what="the query")
+        said = ottla("topic", "erase", "events", "--key", PERSON.decode(), "--yes").stderr.decode()
+        assert re.search(r"derived from events.*: BY_KIND, .*totals\.", said), said
+        assert re.search(r"may have copied .*: connect-copy\b", said), said
         project(b"bob", b"2")
         assert [latest(view, PERSON) for view in VIEWS] == [None, None, None]
         wait_until(lambda: warned() == {"application", "query", "connector"}, seconds=SECONDS, what="the warnings")
@@ -99,12 +108,18 @@ def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> Non
         ottla("streams", "reset", "view", "--force", "--yes")
         ottla("topic", "delete", "latest", "counts", "kinds", "--yes")
         rmtree(root / "state")
+        add_sink(urls["connect"], "report", "BY_KIND", tmp_path)
         ask(f"{urls['sql']}/ksql", {"ksql": f"RECOMPUTE {BY_KIND}"})
         ask(f"{urls['sql']}/ksql", {"ksql": "DROP TABLE totals DELETE TOPIC;"})
         ask(f"{urls['sql']}/ksql", {"ksql": "SET 'auto.offset.reset'='earliest';" + QUERIES.splitlines()[3]})
         project(b"carl", b"2")
         wait_until(replaced_queries, seconds=SECONDS, what="the switch")
         ask(f"{urls['sql']}/ksql", {"ksql": f"TERMINATE {replaced_queries()[0]};"})
+        wait_until(old_readers, seconds=SECONDS, what="the warning of the sink")
+        assert "BY_KIND, which these groups still read: connect-report; move them to BY_KIND_v2" in old_readers()[0]
+        config = ask(f"{urls['connect']}/connectors/report/config") | {"topics": "BY_KIND_v2"}
+        ask(f"{urls['connect']}/connectors/report/config", config, method="PUT")
+        wait_until(lambda: not old_readers(), seconds=SECONDS, what="the end of that warning")
         ottla("topic", "delete", "BY_KIND", "--yes")
         wait_until(lambda: warned() == {"connector"}, seconds=SECONDS, what="the end of the warnings")
         wait_until(lambda: latest("BY_KIND_v2", b"a") == b'{"N":2}', seconds=SECONDS, what="the new count")

@@ -20,10 +20,11 @@ from ottla.monitoring.acknowledgements import with_time
 from ottla.monitoring.cluster_metrics import BACKUP_TIMES
 from ottla.monitoring.discovery import DISCOVERY_SECONDS, Address, Presence, find_connect, find_sql
 from ottla.monitoring.job_rules import judge_drops, judge_jobs
-from ottla.monitoring.jobs import STALL_SECONDS, JobStatus, ServiceReport
+from ottla.monitoring.jobs import STALL_SECONDS, JobStatus, RunningSink, ServiceReport
 from ottla.monitoring.kinds import CONNECTORS, QUERIES, JobKind
 from ottla.monitoring.observation import Observation, observe_jobs
 from ottla.monitoring.open_services import judge_open_services
+from ottla.monitoring.replaced_topics import judge_replaced_topics
 from ottla.monitoring.reports import (
     CONNECT_SECONDS,
     READ_SECONDS,
@@ -165,6 +166,8 @@ async def survey_jobs(admin: Admin, access: ServiceAccess, *, deep: bool = False
         *(_check_registry(endpoint, access) for endpoint in access.registries),
         *(check.run(presence) for check, presence in zip(checks, presences, strict=True)),
     )
+    connect, sql = checks
+    findings.append(await judge_replaced_topics(admin, sql.successor_topics, connect.sinks))
     if deep and access.has_login:
         findings.append(await judge_open_services(admin, _known_urls(access, presences)))
     fix = "check the brokers, and the user's permissions."
@@ -172,6 +175,18 @@ async def survey_jobs(admin: Admin, access: ServiceAccess, *, deep: bool = False
     reported = [found for check in checks for found in check.found]
     observed = [FoundJobs(kind, jobs) for kind, jobs in observation.jobs.items() if jobs]
     return Survey(found=reported + observed, observation=observation, rows=[row for rows in findings for row in rows])
+
+
+async def running_sinks(admin: Admin, access: ServiceAccess) -> list[RunningSink] | None:
+    """Ask Connect for its sinks. Return None if a worker may be running, but has not answered."""
+    connect, _ = SERVICES
+    try:
+        presence = await connect.find(admin, await admin.list_groups())
+    except KafkaError:
+        return None
+    check = _ServiceCheck(connect, access, (await admin.describe_cluster()).cluster_id)
+    await check.run(presence)
+    return None if len(check.found) < len(presence.groups) else check.sinks
 
 
 async def _observe(admin: Admin, access: ServiceAccess) -> Observation:
@@ -237,6 +252,8 @@ def _other_groups(groups: Mapping[str, list[Address]], report: ServiceReport) ->
 class _ServiceCheck:
     def __init__(self, service: Service, access: ServiceAccess, cluster_id: str | None) -> None:
         self.found: list[FoundJobs] = []
+        self.sinks: list[RunningSink] = []
+        self.successor_topics: dict[str, str] = {}
         self._service = service
         self._access = access
         self._cluster_id = cluster_id
@@ -305,6 +322,8 @@ class _ServiceCheck:
         option = "" if canonical_url(url) == service.default_url else f" {service.option} {shlex.quote(url)}"
         now_ms = time.time_ns() // 1_000_000
         self.found.append(FoundJobs(service.jobs, [with_time(job, now_ms) for job in report.jobs], option))
+        self.sinks += report.sinks
+        self.successor_topics |= report.successor_topics
         rows = []
         if report.not_ready is not None:
             finding = f"the {service.noun} at {url} is not ready: {report.not_ready}"

@@ -97,6 +97,14 @@ class JobStatus(Struct, frozen=True, kw_only=True):
         return self.warnings
 
 
+class RunningSink(Struct, frozen=True, kw_only=True):
+    """A sink that is neither paused nor stopped. Its group does not show that, because it has no members."""
+
+    group: str
+    topics: tuple[str, ...]
+    """Those that it names. With a pattern there are none."""
+
+
 class ServiceReport(Struct, frozen=True, kw_only=True):
     """The jobs of all instances of one Connect or SQL cluster. Later releases may add fields with defaults."""
 
@@ -110,6 +118,9 @@ class ServiceReport(Struct, frozen=True, kw_only=True):
     """Each part of the service that the report does not cover, and why."""
     quota_warnings: list[str] = []
     """Why one user's load can slow the service for others, each with its remedy."""
+    sinks: list[RunningSink] = []
+    successor_topics: dict[str, str] = {}
+    """By each topic that a recomputation has replaced, the one that has its results now."""
 
 
 def add_job_metrics(exposition: Exposition, prefix: str, jobs: Iterable[tuple[JobStatus, str]]) -> None:

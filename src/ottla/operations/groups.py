@@ -8,6 +8,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.client import Admin, AuthorizationError, ErrorCode, KafkaError, MemberDescription, ShareGroupOffset
+from ottla.client import GroupDescription as DescribedGroup
 from ottla.model import TopicPartition
 from ottla.model.delays import delay_topic, is_retry_topic, retry_topic, waiting_offsets
 from ottla.operations.rows import DeadLetterTopic, GroupDescription, GroupMember, GroupPartition, GroupRow
@@ -59,6 +60,12 @@ async def describe_group(admin: Admin, name: str) -> GroupDescription:
         delayed=await count_waiting(admin, queues),
         waiting_retries=await count_waiting(admin, [retry_topic(name, queue) for queue in queues]),
     )
+
+
+def topics_of_members(group: DescribedGroup) -> set[str]:
+    """Return the topics that the members of a group subscribe to, or have partitions of."""
+    subscribed = {topic for member in group.members for topic in member.subscribed}
+    return subscribed | {partition.topic for member in group.members for partition in member.assignment}
 
 
 def total_if_known(counts: Collection[int | None]) -> int | None:

@@ -134,6 +134,7 @@ class ConnectApi:
             cluster_id=await self._cluster_id(),
             group=self._connect.settings.group_id,
             jobs=[job for job in self.health.jobs() if job.name in visible],
+            sinks=self.health.sinks(visible),
             not_ready=self._connect.not_ready(),
             quota_warnings=await self._connect.quotas.warnings_for(caller_of(request)),
         )

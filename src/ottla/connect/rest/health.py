@@ -1,15 +1,20 @@
 """The status of every task, for health checks and metrics. The status topic tells it for the other workers."""
 
 import time
+from collections.abc import Container
 from typing import Final
 
 from msgspec.structs import replace
 
+from ottla.connect.api.connector_settings import TOPICS
+from ottla.connect.config.connector_config import kind_of
 from ottla.connect.rest.herder import Herder
 from ottla.connect.runtime.status_store import TaskHealth
 from ottla.connect.runtime.stored_json import TaskId
+from ottla.connect.tasks.offsets import sink_group
 from ottla.monitoring.acknowledgements import total_drops
-from ottla.monitoring.jobs import Drops, JobStatus, Stall
+from ottla.monitoring.jobs import Drops, JobStatus, RunningSink, Stall
+from ottla.settings.values import parse_list
 
 SETTLED_MS: Final = 30_000
 """A task that restarts with backoff is running at times. It has recovered when it commits, or has run for so long."""
@@ -30,6 +35,17 @@ class TaskHealthView:
         starting = {task for task, job in zip(tasks, jobs, strict=True) if job.state == "starting"}
         self._unassigned_since = {task: ms for task, ms in self._unassigned_since.items() if task in starting}
         return self._with_former_drops(jobs, now_ms)
+
+    def sinks(self, visible: Container[str]) -> list[RunningSink]:
+        configs = self._connect.configs
+        return [
+            RunningSink(
+                group=config.get("consumer.override.group.id") or sink_group(name, {}),
+                topics=tuple(parse_list(config.get(TOPICS.name, ""))),
+            )
+            for name, config in configs.connectors.items()
+            if name in visible and configs.target(name) == "STARTED" and kind_of(config) == "sink"
+        ]
 
     def _with_former_drops(self, jobs: list[JobStatus], now_ms: int) -> list[JobStatus]:
         """Add to the first task of each connector what the tasks that it no longer has have dropped."""

@@ -36,7 +36,9 @@ async def visible_catalog(caller: Caller, catalog: Catalog, statement: nodes.Sta
         return catalog  # ALL must not silently skip a query.
     asked: set[str] = set()
     described: set[str] = set()
-    while unknown := catalog.topics() - asked:  # Another server may add a stream meanwhile.
+    while (
+        unknown := catalog.topics().union(catalog.replaced_topics) - asked
+    ):  # Another server may add a stream meanwhile.
         asked |= unknown
         described |= await caller.visible_topics(unknown)
     view = view_of(catalog, described, caller.principal)

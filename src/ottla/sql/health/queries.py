@@ -84,6 +84,7 @@ class QueryHealth:
             not_ready=engine.not_ready(),
             omitted=omitted,
             quota_warnings=[] if local else await engine.quotas.warnings_for(caller),
+            successor_topics=view.successor_topics(),
         )
 
     async def _watch(self) -> None:

@@ -63,8 +63,8 @@ class Catalog:
         """By id, those that have neither switched nor been cancelled. Their queries are in ``queries``."""
         self.replaced: set[str] = set()
         """The ids of the queries that a recomputation has replaced. They go on writing their old topics."""
-        self.replaced_topics: set[str] = set()
-        """The topics that streams and tables have left at a switch, until a new query writes them."""
+        self.replaced_topics: dict[str, str] = {}
+        """The topics that streams and tables have left at a switch, with their names, until a new query writes them."""
         self.hidden = Hidden()
         """Empty, except in a user's view."""
 
@@ -86,6 +86,14 @@ class Catalog:
         """Return True if a recomputation has given a stream or table another topic since it was found."""
         known = self.definitions.get(relation.name)
         return relation.topic in self.replaced_topics and known is not None and known.relation.topic != relation.topic
+
+    def successor_topics(self) -> dict[str, str]:
+        """Return the present topic of each stream or table that has left one at a switch, by that old topic."""
+        return {
+            old: known.relation.topic
+            for old, name in self.replaced_topics.items()
+            if (known := self.definitions.get(name)) is not None and known.relation.topic != old
+        }
 
     def query(self, query_id: str) -> Query:
         """Return a query by its id in any case. Raises ``SqlError``."""
@@ -203,7 +211,7 @@ class Catalog:
         if properties is not None:
             self.properties[query.id] = properties
         if query.sink is not None:
-            self.replaced_topics.discard(query.sink.topic)
+            self.replaced_topics.pop(query.sink.topic, None)
             plan = query.plan
             if plan.is_table and (combines_rows(plan.root) or plan.sources[0].topic in self.combined_topics):
                 self._add_combined(query.sink.topic)
@@ -249,7 +257,7 @@ class Catalog:
                 continue
             old = self.definitions.get(definition.relation.name)
             if old is not None and old.relation.topic != definition.relation.topic:
-                self.replaced_topics.add(old.relation.topic)
+                self.replaced_topics[old.relation.topic] = old.relation.name
             query = replacement.query
             self._apply_as_author_of(query.id, Change(message="", definition=definition, query=query))
 

@@ -34,7 +34,7 @@ def view_of(catalog: Catalog, described: AbstractSet[str], user: str | None) -> 
     view.properties = {query_id: known for query_id, known in catalog.properties.items() if query_id in view.queries}
     view.recomputations = dict(catalog.recomputations)
     view.replaced = catalog.replaced & view.queries.keys()
-    view.replaced_topics = catalog.replaced_topics & described
+    view.replaced_topics = {topic: name for topic, name in catalog.replaced_topics.items() if topic in described}
     view.combined_topics = catalog.combined_topics & described
     view.past_results = dict(catalog.past_results)
     view.types = dict(catalog.types)

@@ -20,7 +20,7 @@ def with_recomputation(
             f"a recomputation has replaced this query, which only writes the old topic {query.sink.topic!r}. When "
             f"nothing reads that topic any more, TERMINATE {query.id} and delete it",
         )
-    if old_topics := query.topics & catalog.replaced_topics:
+    if old_topics := query.topics & catalog.replaced_topics.keys():
         return _warned(
             status,
             f"this query uses topic {min(old_topics)!r}, which a recomputation has replaced with another. "
