@@ -15,6 +15,7 @@ from confluent_kafka.admin import AdminClient
 
 from harness import clusters, names, seeds
 from harness.command import Ottla
+from harness.jobs import add_sink
 from harness.processes import free_port, wait_until
 from harness.s3_server import ACCESS_KEY, BUCKET, SECRET_KEY, s3_server
 from harness.services import Service, serving
@@ -37,6 +38,7 @@ BROKER = {
     "log.cleaner.backoff.ms": "100",
     "offsets.topic.num.partitions": "2",
     "transaction.state.log.num.partitions": "2",
+    "share.coordinator.state.topic.num.partitions": "2",
     "group.initial.rebalance.delay.ms": "0",
 }
 
@@ -338,6 +340,51 @@ def test_an_emptied_topic_keeps_old_records_and_its_consumers_do_not_repeat_them
     assert f"running is not moved, and belongs at {topic}-0 at 20" in printed
     assert own_settings(admin, topic) == {"retention.ms": "-1"}
     assert f"`ottla topic alter {topic} -c retention.ms={DAY_MS}`" in printed
+    delete(admin, topic)
+
+
+@pytest.mark.parametrize("loss", ["emptied", "deleted"])
+def test_a_queue_continues_at_its_first_unfinished_job(ottla: Ottla, admin: sync.Admin, vault: str, loss: str) -> None:
+    topic, group = names.unique("jobs"), names.unique("workers")
+    partition = model.TopicPartition(topic, 0)
+    admin.create_topic(topic, partitions=1)
+    with sync.Producer(ottla.bootstrap) as producer:
+        producer.send_many(topic, [b"%d" % number for number in range(5)])
+    assert admin.alter_share_group_offsets(group, {partition: 3}) == {partition: None}
+    ottla("backup", "create", vault)
+    if loss == "emptied":
+        admin.delete_records({partition: -1})
+        # As if a worker had polled since.
+        assert admin.alter_share_group_offsets(group, {partition: 5}) == {partition: None}
+    else:
+        delete(admin, topic)
+    ottla("backup", "restore-topic", vault, topic)
+    assert ottla("consume", topic, "--share-group", group, "-n", "2").stdout.split() == [b"3", b"4"]
+    delete(admin, topic)
+
+
+@pytest.mark.soak
+@pytest.mark.parametrize(("halt", "state"), [("stop", "STOPPED"), ("pause", "PAUSED")])
+def test_a_running_sink_is_named_and_a_stopped_one_repeats_nothing(
+    ottla: Ottla, admin: sync.Admin, tmp_path: Path, halt: str, state: str
+) -> None:
+    topic, sink, vault = names.unique("copied"), names.unique("copy"), str(tmp_path / "vault")
+    admin.create_topic(topic, partitions=1)
+    ottla("produce", topic, stdin=b"1\n2\n")
+    with serving("connect", ottla.bootstrap, tmp_path) as worker:
+        add_sink(worker.url, sink, topic, tmp_path)
+        wait_until(lambda: committed(admin, f"connect-{sink}", topic) == {0: 2}, seconds=SECONDS, what="the copy")
+        ottla("backup", "create", vault, "--topic", topic)
+        admin.delete_records({model.TopicPartition(topic, 0): -1})
+        assert f"connect-{sink}. A query".encode() in ottla("backup", "restore-topic", vault, topic, code=2).stderr
+        ottla("connect", halt, sink, "--url", worker.url)
+        wait_until(lambda: state in str(worker.ask(f"/connectors/{sink}/status")), seconds=SECONDS, what=state)
+        ottla("backup", "restore-topic", vault, topic)
+        ottla("produce", topic, stdin=b"3\n")
+        ottla("connect", "resume", sink, "--url", worker.url)
+        wait_until(lambda: committed(admin, f"connect-{sink}", topic) == {0: 5}, seconds=SECONDS, what="the new record")
+        assert (tmp_path / sink).read_text().split() == ["1", "2", "3"]
+        ottla("connect", "delete", sink, "--url", worker.url, "--yes")
     delete(admin, topic)
 
 

@@ -16,6 +16,7 @@ from ottla.backup.topic_restore.schema_ids import SchemaUsage
 from ottla.backup.topic_restore.settings import source_settings
 from ottla.backup.topic_restore.survey import PartitionSurvey
 from ottla.client import GroupDescription, MemberDescription
+from ottla.monitoring.jobs import RunningSink
 from ottla.records.reader import Record
 from ottla.sql.execution.engine import QUERY_PREFIX
 from ottla.sql.other_servers import SERVERS_GROUP
@@ -144,7 +145,7 @@ def test_payload_validation_follows_the_setting_that_it_needs() -> None:
 
 
 @pytest.mark.parametrize(
-    ("current", "stored", "restored", "is_source", "expected"),
+    ("current", "stored", "restored", "trusts_current", "expected"),
     [
         (None, 12, range(0), False, 1),
         (None, 99, range(0), False, 3),
@@ -156,12 +157,15 @@ def test_payload_validation_follows_the_setting_that_it_needs() -> None:
     ids=["in a gap", "at the end", "further than in the backup", "stale", "reads already", "perhaps moved already"],
 )
 def test_a_group_continues_at_its_first_unconsumed_record(
-    current: int | None, stored: int | None, restored: range, *, is_source: bool, expected: int | None
+    current: int | None, stored: int | None, restored: range, *, trusts_current: bool, expected: int | None
 ) -> None:
     survey = PartitionSurvey(len(restored), [offset for offset in (current, stored) if offset is not None])
     survey.add([Record(offset, 0, None, None) for offset in (10, 13)], 0)
     survey.add([Record(14, 0, None, None)], 0)
-    assert new_offset(current=current, stored=stored, restored=restored, survey=survey, is_source=is_source) == expected
+    assert (
+        new_offset(current=current, stored=stored, restored=restored, survey=survey, trusts_current=trusts_current)
+        == expected
+    )
 
 
 @pytest.mark.parametrize("has_server", [True, False])
@@ -173,6 +177,13 @@ def test_a_failed_query_counts_as_running_while_its_server_runs(*, has_server: b
     query = f"{QUERY_PREFIX}CTAS_TOTALS_1"
     groups = ClusterGroups({SERVERS_GROUP: servers}, {})
     assert groups.readers("orders", [query, "billing"]) == [query] * has_server
+
+
+def test_a_sink_counts_as_running_unless_connect_says_otherwise() -> None:
+    former = ["connect-by-pattern", "connect-stopped", "billing"]
+    sinks = [RunningSink(group="connect-by-pattern", topics=()), RunningSink(group="new", topics=("orders",))]
+    assert ClusterGroups({}, {}, sinks=sinks).readers("orders", former) == ["connect-by-pattern", "new"]
+    assert ClusterGroups({}, {}, sinks=None).readers("orders", former) == ["connect-by-pattern", "connect-stopped"]
 
 
 async def test_a_group_that_cannot_be_described_is_named_unless_it_is_gone() -> None:

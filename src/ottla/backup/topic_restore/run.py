@@ -2,7 +2,7 @@
 
 import re
 import time
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from typing import Final
 
 from msgspec import Struct
@@ -26,6 +26,7 @@ from ottla.backup.topic_restore.source import Source, cut_source
 from ottla.backup.topic_restore.topic import OnProgress, TopicRestore
 from ottla.model.delays import belongs_to, queue_of
 from ottla.model.internal_topics import INTERNAL_TOPICS
+from ottla.monitoring.jobs import RunningSink
 from ottla.operations.findings import shown_names
 from ottla.operations.rows import SeekRow
 from ottla.registry.store.records import TOPIC as SCHEMAS_TOPIC
@@ -54,6 +55,7 @@ class TopicsRestore(Struct, frozen=True, kw_only=True):
     plan: TopicsReport
     readers: Mapping[str, Sequence[str]]
     """For each topic that has any, the running groups that would consume the restored records as new ones."""
+    share_groups: Collection[str]
     deviations: Sequence[Deviation]
     at_ms: int | None
     topics: Sequence[TopicRestore]
@@ -72,7 +74,7 @@ class TopicsRestore(Struct, frozen=True, kw_only=True):
         for topic in self.topics:
             await topic.write(on_progress, moment_ms=self.plan.moment_ms, at_ms=self.at_ms)
         rows = [row for row in self.plan.group_offsets if row.group not in self.plan.unmoved_groups]
-        errors = await move_groups(self.registry.clients.admin, rows)
+        errors = await move_groups(self.registry.clients.admin, rows, self.share_groups)
         for topic in self.topics:
             await topic.destination.remove_checkpoint()
         refusals = (f"the offsets of {group} are not committed: {reason}" for group, reason in errors.items())
@@ -85,17 +87,17 @@ class TopicsRestore(Struct, frozen=True, kw_only=True):
 
 
 async def prepare_restore(
-    store: BackupStore, clients: Clients, request: Request, on_progress: OnProgress
+    store: BackupStore,
+    clients: Clients,
+    request: Request,
+    on_progress: OnProgress,
+    sinks: Sequence[RunningSink] | None = (),
 ) -> TopicsRestore:
-    """Check the cluster, and read the topics in the backup. Nothing is written. Raises ``OperationError``."""
-    if internal := sorted(INTERNAL_TOPICS.intersection((*request.names, *request.names.values()))):
-        fix = "`ottla backup restore` restores a whole cluster."
-        raise BackupError(f"only a broker can write {shown_names(internal)}", fix)
-    for name in (*request.names, *request.names.values()):
-        if (queue := queue_of(name)) is not None:
-            # The progress of movers and workers does not hold for the new offsets, so jobs would be repeated.
-            fix = f"`ottla backup restore --topic {queue}` writes a data directory that has them."
-            raise BackupError(f"{name} is for delayed jobs or retries, which a running cluster cannot take back", fix)
+    """Check the cluster, and read the topics in the backup. Nothing is written. Raises ``OperationError``.
+
+    ``sinks`` is None if it is not known which are running.
+    """
+    _check_names((*request.names, *request.names.values()))
     journal = await store.read_journal(skip_damaged=True)
     histories = TopicHistories(journal.points, list(request.names))
     destinations = {
@@ -122,7 +124,7 @@ async def prepare_restore(
             notices += histories.predecessor_notices(name, topic.topic.topic_id)
             if lost := lost_offsets(journal.points, moment_ms, topic.topic):
                 notices.append(f"{name} lacks {lost:,} or more later offsets that were deleted before they were copied")
-    groups = await read_groups(clients.admin, list(request.names.values()))
+    groups = await read_groups(clients.admin, list(request.names.values()), sinks)
     notices += groups.notices()
     rows: list[SeekRow] = []
     for topic in topics:
@@ -141,13 +143,14 @@ async def prepare_restore(
         topics=tuple(topic.summary() for topic in topics),
         schemas=tuple(versions),
         group_offsets=tuple(rows),
-        unmoved_groups=tuple(sorted(filter(groups.has_members, {row.group for row in rows}))),
+        unmoved_groups=tuple(sorted(filter(groups.is_in_use, {row.group for row in rows}))),
         notices=tuple(notices),
     )
     readers = {topic.destination.name: found for topic in topics if (found := _readers(topic, source, groups))}
     return TopicsRestore(
         plan=plan,
         readers=readers,
+        share_groups=groups.share_groups(source.plan),
         deviations=deviations_of(source.plan.deviations),
         at_ms=request.at_ms,
         topics=topics,
@@ -158,6 +161,18 @@ async def prepare_restore(
 def omissions_of_records(omissions: Iterable[str]) -> list[str]:
     """Return those of a restore point that can concern restored topics and their groups."""
     return [omission for omission in omissions if _ABOUT_RECORDS.search(omission)]
+
+
+def _check_names(names: Sequence[str]) -> None:
+    """Refuse the topics that cannot be produced to a running cluster."""
+    if internal := sorted(INTERNAL_TOPICS.intersection(names)):
+        fix = "`ottla backup restore` restores a whole cluster."
+        raise BackupError(f"only a broker can write {shown_names(internal)}", fix)
+    for name in names:
+        if (queue := queue_of(name)) is not None:
+            # The progress of movers and workers does not hold for the new offsets, so jobs would be repeated.
+            fix = f"`ottla backup restore --topic {queue}` writes a data directory that has them."
+            raise BackupError(f"{name} is for delayed jobs or retries, which a running cluster cannot take back", fix)
 
 
 def _choose_moment(
@@ -192,16 +207,16 @@ async def _survey(
     """Read a topic's records. Return where its groups continue."""
     keeps_name = topic.destination.name == topic.topic.name
     with_groups = keeps_name if request.with_groups is None else request.with_groups
-    stored = stored_positions(source.plan.group_offsets, topic.topic.name) if with_groups else {}
+    stored = stored_positions(source.plan, topic.topic.name) if with_groups else {}
     # An offset that is left from an earlier topic with this name is wrong in any case, unless the user keeps it.
     current = {} if request.with_groups is False else groups.positions(topic.destination.name)
     await topic.survey([stored, current], on_progress)
-    return topic.group_offsets(current=current, stored=stored)
+    return topic.group_offsets(current=current, stored=stored, share_groups=groups.share_groups(source.plan))
 
 
 def _readers(topic: TopicRestore, source: Source, groups: ClusterGroups) -> list[str]:
     name = topic.destination.name
     former = set(groups.positions(name))
     if name == topic.topic.name:
-        former.update(stored_positions(source.plan.group_offsets, name))
+        former.update(stored_positions(source.plan, name))
     return groups.readers(name, former)

@@ -1,6 +1,6 @@
 """The restore of one topic: its checks, and then its writes."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import aclosing
 
 from ottla.backup.errors import BackupError
@@ -91,7 +91,8 @@ class TopicRestore:
             if last is None or not await destination.holds(index, self._rewritten(last), clients):
                 raise destination.other_records_error("records that the unfinished restore has not written")
 
-    def group_offsets(self, *, current: Positions, stored: Positions) -> list[SeekRow]:
+    def group_offsets(self, *, current: Positions, stored: Positions, share_groups: Collection[str]) -> list[SeekRow]:
+        was_emptied = self.destination.topic_id == self.topic.topic_id
         rows = []
         for group in sorted({*current, *stored}):
             for index, survey in enumerate(self._surveys):
@@ -101,7 +102,8 @@ class TopicRestore:
                     stored=stored.get(group, {}).get(index),
                     restored=self.destination.restored_of(index),
                     survey=survey,
-                    is_source=self.destination.topic_id == self.topic.topic_id,
+                    # The start offset of a share group also passes the jobs that were deleted before they ran.
+                    trusts_current=was_emptied and group not in share_groups,
                 )
                 if after is not None:
                     rows.append(seek_row(group, TopicPartition(self.destination.name, index), before, after))

@@ -5,6 +5,7 @@ from ottla.backup.store import BackupStore
 from ottla.backup.topic_restore.clients import Clients
 from ottla.backup.topic_restore.run import Request, TopicsRestore, prepare_restore
 from ottla.cli.calls.restores import accept_deviations
+from ottla.cli.checks.services import find_running_sinks
 from ottla.cli.connection import Connection
 from ottla.cli.options import confirm
 from ottla.cli.output.printing import Progress, say
@@ -14,11 +15,12 @@ from ottla.operations.findings import shown_names
 async def restore_topics(
     store: BackupStore, connection: Connection, request: Request, *, dry_run: bool, exact: bool, yes: bool
 ) -> TopicsReport:
+    sinks = await find_running_sinks(connection)
     async with connection.admin() as admin, connection.cluster() as cluster:
         clients = Clients(admin, cluster, connection.effective_config())
         progress = Progress("checked")
         try:
-            restore = await prepare_restore(store, clients, request, progress.add)
+            restore = await prepare_restore(store, clients, request, progress.add, sinks)
         finally:
             progress.end()
         accept_deviations(restore.deviations, exact=exact, yes=yes or dry_run)
@@ -41,8 +43,8 @@ async def restore_topics(
 def _reader_warnings(restore: TopicsRestore) -> list[str]:
     return [
         f"warning: these running groups would consume the restored records of {topic} as new ones, one partition "
-        f"after another: {shown_names(list(groups))}. A query would count them twice, and a sink would write them "
-        "again. Stop the consumers and connectors first, and RECOMPUTE the queries afterwards, with PARTIAL if the "
-        "topic was emptied. Or restore to another name with --as"
+        f"after another: {shown_names(list(groups))}. A query would count them twice, a sink would write them again, "
+        "and a worker would repeat their jobs. Stop the consumers, workers and connectors first, and RECOMPUTE the "
+        "queries afterwards, with PARTIAL if the topic was emptied. Or restore to another name with --as"
         for topic, groups in restore.readers.items()
     ]

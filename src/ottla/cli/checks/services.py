@@ -9,6 +9,7 @@ from ottla.cli.options import Scope, duration_seconds
 
 if TYPE_CHECKING:
     from ottla.monitoring.health import ServiceAccess
+    from ottla.monitoring.jobs import RunningSink
     from ottla.operations.rows import Acknowledged, ClusterHealth, JobName
     from ottla.runtime.http_client import Endpoint, HttpClient
 
@@ -32,6 +33,14 @@ async def acknowledge_losses(
     access = _access(connection, connect_url, sql_url)
     async with connection.admin() as admin:
         return await acknowledge(admin, access, job)
+
+
+async def find_running_sinks(connection: Connection) -> "list[RunningSink] | None":
+    """Return the sinks that are running, or None if Connect does not tell them."""
+    from ottla.monitoring.health import running_sinks
+
+    async with connection.admin() as admin:
+        return await running_sinks(admin, _access(connection, None, None))
 
 
 def _access(connection: Connection, connect_url: str | None, sql_url: str | None) -> "ServiceAccess":

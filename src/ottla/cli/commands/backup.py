@@ -407,7 +407,7 @@ def restore(
     "--groups/--no-groups",
     "with_groups",
     default=None,
-    help="Commit the consumer groups' positions as new offsets.  [default: unless the name is new]",
+    help="Commit the groups' positions as new offsets.  [default: unless the name is new]",
 )
 @click.option("--exact", is_flag=True, help="Fail before writing if any topic may differ from the moment of --at.")
 @click.option("--dry-run", is_flag=True, help="Check everything, and show the plan without applying it.")
