@@ -21,6 +21,8 @@ from harness.shop.results import read_avro, read_change_events, read_receipts, w
 from harness.shop.workload import Workload
 
 TRAFFIC_SECONDS = 10.0
+SNAPSHOT_SECONDS = 900.0
+"""The paid orders of the whole run become jobs again."""
 GAP = r"connector shop-capture has failed: .*reset the offsets"
 
 
@@ -87,7 +89,7 @@ def run_drill(source: Shop, journal: Journal, moment: Moment, random: Random, *,
             say(f"  health: {shop.health.wait_until_named(GAP)}")
         admin.run("connect", "offsets", "shop-capture", "--reset", "--yes")
         restored.changes += _snapshot(journal, restored)
-        wait_for_results(shop, restored)
+        wait_for_results(shop, restored, SNAPSHOT_SECONDS)
 
         say("its results are those of the database; it gets further traffic")
         with Workload(shop, restored, random).running():

@@ -27,10 +27,10 @@ class ChangeEvent(NamedTuple):
     is_snapshot: bool
 
 
-def wait_for_results(shop: Shop, journal: Journal) -> Results:
+def wait_for_results(shop: Shop, journal: Journal, seconds: float = PATIENCE_SECONDS) -> Results:
     """Wait until all results are those of the journal, which must no longer change. Return them."""
     expected = expected_results(journal)
-    deadline = time.monotonic() + PATIENCE_SECONDS
+    deadline = time.monotonic() + seconds
     while True:
         wallets = read_wallets(shop)
         assert not (breaches := list(wallet_breaches(journal, wallets))), "\n".join(breaches)
