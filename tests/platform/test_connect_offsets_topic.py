@@ -232,7 +232,7 @@ def test_a_topic_whose_retention_would_delete_offsets_is_refused(lines: Lines) -
     assert "set cleanup.policy=compact" in lines.ask("GET", "/status")["tasks"][0]["trace"]
 
 
-@pytest.mark.parametrize("kills", [2, pytest.param(20, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("kills", [2, pytest.param(20, marks=[pytest.mark.soak, pytest.mark.timeout(900)])])
 def test_no_line_is_lost_or_repeated_when_the_worker_is_killed(lines: Lines, kills: int) -> None:
     rng = random.Random(kills)
     lines.configure(lines.offsets_topic)

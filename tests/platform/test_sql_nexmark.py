@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-import asyncio
 from collections.abc import Iterator
+from contextlib import suppress
 from random import Random
 from typing import Any
 
@@ -13,14 +13,14 @@ pytest.importorskip("duckdb")
 
 from harness import seeds
 from harness.clusters import make_node
-from harness.event_time.brokers import HOUR_MS, is_drained, read_all, recent_hour_ms
+from harness.event_time.brokers import HOUR_MS, read_all, recent_hour_ms, wait_drained
 from harness.nexmark import results
 from harness.nexmark.events import SOURCES, Event, generate
 from harness.nexmark.queries import QUERIES
+from harness.processes import wait_until
 from harness.sql_log import CommandLog
 from harness.sql_server import Server
 from harness.streams import SECONDS, run
-from ottla.client import Admin
 
 confluent_kafka = pytest.importorskip("confluent_kafka")
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(600)]
@@ -69,14 +69,18 @@ def test_a_query_equals_duckdb(number: int, server: Server, database: Any) -> No
     query = server.run(f"EXPLAIN {query_id};")[0]["queryDescription"]
     lines = [line.split(": ")[1] for line in query["topology"].splitlines() if "Source: " in line]
     topics = {topic for line in lines for topic in line.split(", ")}
-    written: list[tuple[bytes | None, bytes | None]] = []
+    sink = CommandLog(SOURCES + statement).catalog.find(name)
 
-    async def read_result() -> None:
-        async with Admin(server.bootstrap) as admin:
-            while not await is_drained(admin, query["consumerGroupId"], topics):
-                await asyncio.sleep(0.05)
-        written.extend((record.key, record.value) for record in await read_all(server.bootstrap, name))
+    def written() -> results.Written:
+        return [(record.key, record.value) for record in run(read_all(server.bootstrap, name))]
 
-    run(read_result())
+    def is_complete() -> bool:
+        _, missing = results.differences(QUERIES[number], sink, written(), database)
+        return not missing
+
+    run(wait_drained(server.bootstrap, query["consumerGroupId"], topics))
+    # Rows that wait for a watermark follow the commit of their input.
+    with suppress(TimeoutError):
+        wait_until(is_complete, seconds=SECONDS, what="all rows", pause=0.5)
     server.run(f"TERMINATE {query_id};")
-    results.check(QUERIES[number], CommandLog(SOURCES + statement).catalog.find(name), written, database)
+    results.check(QUERIES[number], sink, written(), database)

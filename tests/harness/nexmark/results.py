@@ -17,6 +17,7 @@ from ottla.sql.operators.keys import relation_key
 from ottla.sql.plan.relation import Relation
 
 Written = Iterable[tuple[bytes | None, bytes | None]]
+Rows = Counter[tuple[Any, ...]]
 
 
 def load(events: Sequence[Event], directory: Path) -> duckdb.DuckDBPyConnection:
@@ -32,6 +33,14 @@ def load(events: Sequence[Event], directory: Path) -> duckdb.DuckDBPyConnection:
 
 def check(query: Query, sink: Relation, written: Written, database: duckdb.DuckDBPyConnection) -> None:
     """Assert that the keys and values of a query's topic are the batch result, which is not empty."""
+    surplus, missing = differences(query, sink, written, database)
+    assert not surplus | missing, f"surplus rows: {surplus}, missing rows: {missing}"
+
+
+def differences(
+    query: Query, sink: Relation, written: Written, database: duckdb.DuckDBPyConnection
+) -> tuple[Rows, Rows]:
+    """Return the surplus and the missing rows."""
     result = database.execute(query.batch)
     names = [column[0].upper() for column in result.description]
     expected = Counter(map(_comparable, result.fetchall()))
@@ -40,7 +49,7 @@ def check(query: Query, sink: Relation, written: Written, database: duckdb.DuckD
     rows = (_row(sink, read_key(key), value) for key, value in records if key is not None and value is not None)
     actual = Counter(_comparable([row[name] for name in names]) for row in rows)
     assert expected
-    assert (actual - expected, expected - actual) == ({}, {}), "the surplus and the missing rows"
+    return actual - expected, expected - actual
 
 
 def _row(sink: Relation, key: Any, value: bytes) -> dict[str, Any]:
