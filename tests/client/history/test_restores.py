@@ -133,8 +133,8 @@ def test_versions_and_states_follow_the_history_that_a_restore_leaves(
         return stack.enter_context(store), stack.enter_context(Producer(node.bootstrap, linger_ms=0))
 
     application = Application(Random(seed(1)))
-    vault = str(tmp_path / "vault")
-    for _ in range(restores):
+    for number in range(restores):
+        vault = str(tmp_path / f"vault-{number}")  # Each restored cluster has a new id.
         with ExitStack() as stack:
             store, producer = connect(stack)
             application.work(store, producer, 12)
