@@ -142,10 +142,10 @@ def test_a_broker_that_is_gone_is_replaced_and_forgotten(three: OttlaCluster, ot
             wait_until(lambda: throttled(admin, slow) == [slow, "1", "3"], seconds=SECONDS, what="the throttle")
             ottla("topic", "alter", topic, "-c", "leader.replication.throttled.replicas=0:9")
             wait_until(lambda: topic in throttled(admin, topic), seconds=SECONDS, what="the user's throttle")
-            assert b"removed the throttle" in ottla("partition", "wait").stderr
+            assert b"removed the throttle" in ottla("partition", "wait", "--keep-other-throttles").stderr
             wait_until(lambda: throttled(admin, slow) == [], seconds=SECONDS, what="the removal of the throttle")
             assert throttled(admin, topic) == [topic]
-            ottla("partition", "wait", "--remove-all-throttles")
+            assert f"another tool had set for {topic}".encode() in ottla("partition", "wait").stderr
             wait_until(lambda: throttled(admin, topic) == [], seconds=SECONDS, what="the removal of the user's")
             left = ottla(*move, "--topic", topic, "--topic", alone, code=1)
             assert f"no leader to replicate from): {alone}-0".encode() in left.stderr

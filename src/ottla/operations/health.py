@@ -371,9 +371,8 @@ async def _moves(admin: "Admin") -> list[HealthRow]:
     throttled = await throttled_topics(admin)
     if throttled.by_ottla or throttled.by_others:
         fix = "`ottla partition wait` removes it."
-        if not throttled.by_ottla:
-            topics = shown_names(throttled.by_others)
-            fix = f"`ottla partition wait --remove-all-throttles` removes it, if you did not intend it for {topics}."
+        if throttled.by_others:
+            fix += f" Add --keep-other-throttles if you intend that of {shown_names(throttled.by_others)}."
         return [warning("moves", "no reassignment in progress, but replication is still throttled", fix)]
     return [ok("moves", "no reassignment in progress")]
 

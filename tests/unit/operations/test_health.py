@@ -419,8 +419,9 @@ def test_leaders_and_groups() -> None:
 def test_moves() -> None:
     cluster = Cluster()
     cluster.throttled = "*"
-    assert "replication is still throttled | `ottla partition wait --remove-all-throttles`" in found(cluster)[1]
-    cluster.throttled = "0:1,0:02"
+    assert "Add --keep-other-throttles if you intend that of orders" in found(cluster)[1]
+    cluster.throttled = "0:02"
+    assert "--keep-other-throttles" not in found(cluster)[1]
     assert "replication is still throttled | `ottla partition wait`" in found(cluster)[1]
     place = TopicPartition("orders", 0)
     cluster.moves = {place: Reassignment(replicas=(1, 2, 3), adding=(3,), removing=(2,))}

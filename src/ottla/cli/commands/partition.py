@@ -288,13 +288,11 @@ def elect(
 
 
 @command.command()
-@click.option(
-    "--remove-all-throttles", is_flag=True, help="Also remove the throttles that you or other tools have set."
-)
+@click.option("--keep-other-throttles", is_flag=True, help="Keep the throttles that you or other tools have set.")
 @connection_options
-def wait(*, remove_all_throttles: bool, connection: Connection) -> None:
-    """Wait for ongoing reassignments, then remove their throttle."""
-    run_client(_with(connection, lambda admin: _follow(admin, remove_all_throttles=remove_all_throttles)))
+def wait(*, keep_other_throttles: bool, connection: Connection) -> None:
+    """Wait for ongoing reassignments, then remove all replication throttles."""
+    run_client(_with(connection, lambda admin: _follow(admin, keep_other_throttles=keep_other_throttles)))
 
 
 @command.command()
@@ -401,7 +399,7 @@ def _show_plan(now: "ClusterSnapshot", plan: "Plan", rows: list[MoveRow], output
         say(BALANCER_MAY_UNDO)
 
 
-async def _follow(admin: "Admin", *, remove_all_throttles: bool) -> None:
+async def _follow(admin: "Admin", *, keep_other_throttles: bool) -> None:
     from ottla.cli.calls import reassignment_progress
     from ottla.operations import reassignment
     from ottla.operations.findings import shown_names
@@ -409,14 +407,13 @@ async def _follow(admin: "Admin", *, remove_all_throttles: bool) -> None:
 
     moves = await moves_in_progress(admin)
     await reassignment_progress.follow(admin, moves)
-    remove = reassignment.remove_all_throttles if remove_all_throttles else reassignment.remove_throttle
+    others = (await reassignment.throttled_topics(admin)).by_others
+    remove = reassignment.remove_throttle if keep_other_throttles else reassignment.remove_all_throttles
     throttled = await remove(admin, say)
     ended = f"{count_text(len(moves), 'partition')} moved" if moves else "no reassignment in progress"
     say(ended + ("; removed the throttle" if throttled else ""))
-    if not remove_all_throttles and (topics := (await reassignment.throttled_topics(admin)).by_others):
-        say(
-            f"kept the throttles that were set otherwise, of {shown_names(topics)}; --remove-all-throttles removes them"
-        )
+    if others and throttled and not keep_other_throttles:
+        say(f"that includes what you or another tool had set for {shown_names(others)}; see --keep-other-throttles")
 
 
 def _read_file(content: bytes) -> "Plan":
