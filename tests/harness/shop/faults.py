@@ -101,7 +101,7 @@ class Faults:
     def fill_disk(self) -> None:
         """Take all but a part of the broker's reserve, so that it refuses records and keeps running."""
         self.disk.fill_until(free_bytes=self.disk.capacity // 25)
-        self._hold_until_named(rf"^log directories: .*\b{SMALL_DISK_NODE}\b")
+        self._hold_until_named(rf"^log directories: .* of broker {SMALL_DISK_NODE} is full")
         time.sleep(FULL_SECONDS)
         (self.disk.root / FOREIGN_FILE).unlink()
 

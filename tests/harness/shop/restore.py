@@ -17,7 +17,7 @@ from harness.shop.cluster import KEY_STORES
 from harness.shop.health import PATIENCE_SECONDS
 from harness.shop.journal import Change, Journal, now_ms
 from harness.shop.oracle import expected_results
-from harness.shop.results import read_avro, read_change_events, read_receipts, wait_for_results
+from harness.shop.results import check_final_results, read_avro, read_change_events, read_receipts, wait_for_results
 from harness.shop.workload import Workload
 
 TRAFFIC_SECONDS = 10.0
@@ -94,8 +94,7 @@ def run_drill(source: Shop, journal: Journal, moment: Moment, random: Random, *,
         say("its results are those of the database; it gets further traffic")
         with Workload(shop, restored, random).running():
             time.sleep(TRAFFIC_SECONDS)
-        wait_for_results(shop, restored)
-        shop.health.wait_until_clean()
+        check_final_results(shop, restored)
 
 
 def _snapshot(journal: Journal, restored: Journal) -> list[Change]:

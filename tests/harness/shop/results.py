@@ -11,7 +11,8 @@ import confluent_kafka
 import fastavro
 import psycopg
 
-from harness.shop.application import Shop
+from harness.processes import wait_until
+from harness.shop.application import HANDLERS, Shop
 from harness.shop.journal import Journal, Row
 from harness.shop.oracle import Results, differences, expected_results, wallet_breaches
 
@@ -40,6 +41,30 @@ def wait_for_results(shop: Shop, journal: Journal, seconds: float = PATIENCE_SEC
         shop.check_alive()
         assert time.monotonic() < deadline, "\n".join([*wrong, *shop.health.findings()])
         time.sleep(2)
+
+
+def check_final_results(shop: Shop, journal: Journal) -> Results:
+    """Wait for the results and a clean health. Then compare again, because a job can come again after its effect."""
+
+    def has_no_jobs() -> bool:
+        groups = shop.cluster.admin.json("group", "describe", *HANDLERS)
+        return not any(group["lag"] or group["waiting_retries"] for group in groups)
+
+    wait_for_results(shop, journal)
+    shop.health.wait_until_clean()
+    wait_until(has_no_jobs, seconds=PATIENCE_SECONDS, what="the end of all jobs", pause=2)
+    assert not [record for group in HANDLERS for record in read_topic(shop, f"dlq.{group}")], "there are dead letters"
+    _check_validation(shop)
+    return wait_for_results(shop, journal, seconds=0)
+
+
+def _check_validation(shop: Shop) -> None:
+    """The REST proxy refuses an invalid click by itself, so this one goes to the broker."""
+    errors = []
+    producer = confluent_kafka.Producer({**shop.cluster.admin.client, "log_level": 2})
+    producer.produce("shop.clicks", b"no schema", on_delivery=lambda error, _: errors.append(error and error.code()))
+    producer.flush(PATIENCE_SECONDS)
+    assert errors == [confluent_kafka.KafkaError.INVALID_RECORD], errors
 
 
 def _read_results(shop: Shop, journal: Journal, wallets: dict[str, list[Row]]) -> Results:

@@ -16,7 +16,7 @@ from harness.shop.journal import Journal
 from harness.shop.oracle import Results
 from harness.shop.resources import SAMPLE_SECONDS
 from harness.shop.restore import Moment, run_drill, take_moment, wait_for_backup
-from harness.shop.results import read_topic, wait_for_results
+from harness.shop.results import check_final_results, read_topic
 from harness.shop.workload import Workload, fill_catalog
 from harness.small_disks import SmallDisk
 
@@ -65,8 +65,8 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
         for breach in growth:
             say(breach)
         say(f"{len(journal.changes)} changes, {len(journal.clicks)} clicks and {len(journal.purchases)} purchases")
-        results = wait_for_results(shop, journal)
-        shop.health.wait_until_clean()
+        assert journal.purchases, "every purchase was refused"
+        results = check_final_results(shop, journal)
         shop.cluster.admin.run("plan", shop.files / "shop.toml", "--check")
         say("the results are equal, health is clean, and the cluster matches the manifest")
         if settings.restores:
@@ -126,6 +126,7 @@ def _watch_resources(shop: Shop, workload: Workload, seconds: float, say: Callab
         if count % 12 == 0:
             say(resources.describe(samples))
     if seconds < SAMPLES_MIN * SAMPLE_SECONDS:
+        say("the time without faults is too short to judge memory, descriptors and disk")
         return []
     rules = (resources.growth_breaches, resources.leaks)
     return [breach for name, samples in history.items() for rule in rules for breach in rule(name, samples)]

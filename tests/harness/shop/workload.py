@@ -9,9 +9,10 @@ import runpy
 import sys
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor
 from contextlib import ExitStack, contextmanager, suppress
+from functools import partial
 from http import HTTPStatus
 from http.client import HTTPException
 from itertools import count
@@ -30,6 +31,7 @@ CUSTOMERS = tuple(f"customer-{number}" for number in range(100))
 CHANGES_PER_SECOND = 10
 CLICKS_PER_SECOND = 6
 PURCHASES_PER_SECOND = 1
+REPEATED_PURCHASES = 0.1
 BURST_SECONDS = 1.5
 OPEN_ORDERS_MAX = 200
 RETRY_SECONDS = 0.3
@@ -159,13 +161,22 @@ class Workload:
         with example["open_wallets"]() as wallets:
             for _ in self._ticks(random, PURCHASES_PER_SECOND):
                 purchase = Purchase(customer=self._last_customer, cents=random.randint(1, 300))
-                try:
-                    if not example["spend"](wallets, purchase.customer, purchase.cents):
-                        continue
+                number = f"{random.getrandbits(64):x}"
+                spend = partial(example["spend"], wallets, purchase.customer, purchase.cents, purchase_id=number)
+                if _outcome_of(spend):
                     purchase.acknowledged_ms = now_ms()
-                except KafkaError as error:
-                    print(f"a purchase has failed: {error!r}", file=sys.stderr)
-                self._journal.purchases.append(purchase)
+                    self._journal.purchases.append(purchase)
+                    assert random.random() > REPEATED_PURCHASES or _outcome_of(spend), "a repeat was refused"
+
+
+def _outcome_of(spend: Callable[[], bool]) -> bool:
+    attempts = _attempts("the wallets")
+    while True:
+        next(attempts)
+        try:
+            return spend()
+        except KafkaError as error:
+            print(f"a purchase is repeated after {error!r}", file=sys.stderr)
 
 
 def _attempts(what: str) -> Iterator[None]:
