@@ -178,7 +178,7 @@ async def survey_jobs(admin: Admin, access: ServiceAccess, *, deep: bool = False
 
 
 async def running_sinks(admin: Admin, access: ServiceAccess) -> list[RunningSink] | None:
-    """Ask Connect for its sinks. Return None if a worker may be running, but has not answered."""
+    """Ask Connect for its sinks. Return None if a worker may be running, but has not told them."""
     connect, _ = SERVICES
     try:
         presence = await connect.find(admin, await admin.list_groups())
@@ -186,7 +186,7 @@ async def running_sinks(admin: Admin, access: ServiceAccess) -> list[RunningSink
         return None
     check = _ServiceCheck(connect, access, (await admin.describe_cluster()).cluster_id)
     await check.run(presence)
-    return None if len(check.found) < len(presence.groups) else check.sinks
+    return None if check.may_lack_sinks or len(check.found) < len(presence.groups) else check.sinks
 
 
 async def _observe(admin: Admin, access: ServiceAccess) -> Observation:
@@ -253,6 +253,7 @@ class _ServiceCheck:
     def __init__(self, service: Service, access: ServiceAccess, cluster_id: str | None) -> None:
         self.found: list[FoundJobs] = []
         self.sinks: list[RunningSink] = []
+        self.may_lack_sinks = False
         self.successor_topics: dict[str, str] = {}
         self._service = service
         self._access = access
@@ -269,6 +270,7 @@ class _ServiceCheck:
                 report = await self._fetch(endpoint)
             except NoReport as error:
                 rows.append(self._unanswered(endpoint.url, error, is_down=presence.is_abandoned))
+                self.may_lack_sinks = not (presence.is_abandoned or presence.groups)
                 if error.is_denied or presence.is_abandoned:
                     return rows
             else:
@@ -322,7 +324,8 @@ class _ServiceCheck:
         option = "" if canonical_url(url) == service.default_url else f" {service.option} {shlex.quote(url)}"
         now_ms = time.time_ns() // 1_000_000
         self.found.append(FoundJobs(service.jobs, [with_time(job, now_ms) for job in report.jobs], option))
-        self.sinks += report.sinks
+        self.sinks += report.sinks or ()
+        self.may_lack_sinks |= report.sinks is None or report.not_ready is not None
         self.successor_topics |= report.successor_topics
         rows = []
         if report.not_ready is not None:

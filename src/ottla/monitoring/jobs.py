@@ -118,7 +118,8 @@ class ServiceReport(Struct, frozen=True, kw_only=True):
     """Each part of the service that the report does not cover, and why."""
     quota_warnings: list[str] = []
     """Why one user's load can slow the service for others, each with its remedy."""
-    sinks: list[RunningSink] = []
+    sinks: list[RunningSink] | None = None
+    """None if the service does not tell them."""
     successor_topics: dict[str, str] = {}
     """By each topic that a recomputation has replaced, the one that has its results now."""
 

@@ -190,6 +190,8 @@ async def remove_throttle(admin: Admin, warn: Warn) -> bool:
 async def remove_all_throttles(admin: Admin, warn: Warn) -> bool:
     """Remove the user's throttles too, if no move needs any. Return True if there were any."""
     lists = await _throttled_replicas(admin)
+    if not lists:  # Rates alone limit nothing, so the user's stay.
+        return await remove_throttle(admin, warn)
     if _throttled(await moves_in_progress(admin), lists):
         return False
     changes: Changes = {}

@@ -1,7 +1,8 @@
 """Services that are not Ottla's, or cannot be asked. `tests/platform/test_health.py` has real ones."""
 
 import ssl
-from collections.abc import Iterator
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager
 from functools import partial
 from pathlib import Path
 
@@ -10,7 +11,7 @@ import pytest
 from harness.http_stub import Reply, Request, http_stub, self_signed
 from ottla.cli.main import run
 from ottla.client import Admin
-from ottla.monitoring.health import ServiceAccess, judge_platform
+from ottla.monitoring.health import ServiceAccess, judge_platform, running_sinks
 from ottla.monitoring.job_rules import FINDINGS_MAX, judge_jobs
 from ottla.monitoring.jobs import JobStatus
 from ottla.monitoring.kinds import CONNECTORS, QUERIES
@@ -24,8 +25,11 @@ def broker() -> Iterator[KafkaBroker]:
         yield started
 
 
-async def findings(broker: KafkaBroker, service: str, replies: dict[str, Reply]) -> list[str]:
-    """Return the findings about a server with these replies, in whose bodies CLUSTER is the cluster's id."""
+@asynccontextmanager
+async def serving(
+    broker: KafkaBroker, service: str, replies: dict[str, Reply]
+) -> AsyncIterator[tuple[Admin, ServiceAccess]]:
+    """Run a server with these replies, in whose bodies CLUSTER is the cluster's id."""
     async with Admin(broker.bootstrap_servers) as admin:
         cluster_id = str((await admin.describe_cluster()).cluster_id).encode()
 
@@ -48,9 +52,14 @@ async def findings(broker: KafkaBroker, service: str, replies: dict[str, Reply])
                 uses_tls=False,
                 in_thread=at_once,
             )
-            health = await judge_platform(admin, None, access)
+            yield admin, access
+
+
+async def findings(broker: KafkaBroker, service: str, replies: dict[str, Reply]) -> list[str]:
+    async with serving(broker, service, replies) as (admin, access):
+        health = await judge_platform(admin, None, access)
     rows = [row for row in health.checks if row.check in ("connectors", "queries", "schema registry")]
-    return [f"{row.severity}: {row.finding}".replace(stub.url, "URL") for row in rows]
+    return [f"{row.severity}: {row.finding}".replace(access.endpoints[service].url, "URL") for row in rows]
 
 
 async def test_kafka_connect_tells_its_failures(broker: KafkaBroker) -> None:
@@ -88,6 +97,23 @@ async def test_a_worker_without_a_report_is_not_checked(
 ) -> None:
     (finding,) = await findings(broker, "connect", replies)
     assert finding.startswith(f"warning: not checked: the Connect worker at URL {reason}")
+
+
+@pytest.mark.parametrize(
+    ("status", "fields", "sinks"),
+    [
+        pytest.param(200, ', "sinks": []', [], id="none"),
+        pytest.param(200, "", None, id="an earlier release"),
+        pytest.param(200, ', "sinks": [], "not_ready": "starting"', None, id="not ready"),
+        pytest.param(403, "", None, id="refused"),
+    ],
+)
+async def test_running_sinks_are_unknown_unless_a_worker_tells_them(
+    broker: KafkaBroker, status: int, fields: str, sinks: list[object] | None
+) -> None:
+    report = f'{{"cluster_id": "CLUSTER", "group": null, "jobs": []{fields}}}'
+    async with serving(broker, "connect", {"/ottla/health": Reply(status, report.encode())}) as (admin, access):
+        assert await running_sinks(admin, access) == sinks
 
 
 async def test_a_registry_must_be_ready(broker: KafkaBroker) -> None:

@@ -46,3 +46,13 @@ def test_a_stopped_application_with_unreadable_input_is_stalled_for_any_threshol
     snapshot = ClusterSnapshot(brokers={}, topics=(), end_offsets={JOBS: 5}, groups={"app": group})
     [row] = judge_jobs(APPLICATIONS, [status_of("app", snapshot, None, [], NOW_MS)], stall_seconds=3600)
     assert "app is stalled, for an unknown time: no instance is running" in row.finding
+
+
+def test_a_first_record_of_a_partition_does_not_exceed_a_long_threshold() -> None:
+    group = GroupSnapshot(type="classic", members=0, offsets={JOBS: 3})
+    ends = {JOBS: 3, TopicPartition("jobs", 1): 1}
+    status = status_of(
+        "app", ClusterSnapshot(brokers={}, topics=(), end_offsets=ends, groups={"app": group}), None, [], NOW_MS
+    )
+    for seconds, is_healthy in ((60, False), (3600, True)):
+        assert [row.healthy for row in judge_jobs(APPLICATIONS, [status], stall_seconds=seconds)] == [is_healthy]

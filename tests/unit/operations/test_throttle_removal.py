@@ -132,6 +132,12 @@ async def test_a_cancelled_move_leaves_the_users_throttles(listed: str, throttle
     assert cluster.settings == {}
 
 
+async def test_rates_without_throttled_replicas_are_no_throttle_to_remove() -> None:
+    cluster = Configured({("2", RATE): "7", ("3", RATE): "07"})
+    await remove_all_throttles(cast("Admin", cluster), pytest.fail)
+    assert cluster.settings == {("2", RATE): "7"}
+
+
 async def test_a_move_says_how_to_set_the_rate_again_that_it_replaces() -> None:
     cluster = Configured({("3", RATE): "7"})
     (said,) = await start_move(cluster, 1000)

@@ -16,7 +16,7 @@ from ottla.client._internal import ClusterSnapshot, Position
 from ottla.model import TopicPartition
 from ottla.model.counts import count_text
 from ottla.monitoring.discovery import QUERY_GROUP
-from ottla.monitoring.jobs import UNKNOWN_SECONDS, Drops, JobStatus, Stall
+from ottla.monitoring.jobs import STALL_SECONDS, UNKNOWN_SECONDS, Drops, JobStatus, Stall
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.operations.applications.loss_counts import committed_losses, is_committed_by_task
 from ottla.operations.applications.reports import FAILURE_KEY, Failure, InstanceReport, status_topic
@@ -91,6 +91,7 @@ def _unattended_backlog(snapshot: ClusterSnapshot, offsets: Mapping[TopicPartiti
     inputs = {partition.topic for partition in offsets}
     backlog = 0
     ages_seconds = []
+    unread_seconds = STALL_SECONDS  # Timestamps are looked up only at committed offsets.
     for partition, end in snapshot.end_offsets.items():
         if partition.topic not in inputs:
             continue
@@ -103,10 +104,12 @@ def _unattended_backlog(snapshot: ClusterSnapshot, offsets: Mapping[TopicPartiti
         backlog += waiting
         if (timestamp := snapshot.timestamps.get(position)) is not None:
             ages_seconds.append((now_ms - timestamp) / 1000)
+        elif partition in offsets:
+            unread_seconds = UNKNOWN_SECONDS
     if not backlog:
         return None
     reason = f"no instance is running, and its inputs have a backlog of {count_text(backlog, 'offset')}"
-    return Stall(reason, max(ages_seconds, default=UNKNOWN_SECONDS))
+    return Stall(reason, max(ages_seconds, default=unread_seconds))
 
 
 def _decode(value: bytes | None, kind: type[T]) -> T | None:
