@@ -89,9 +89,10 @@ class Model:
                 raise
             self.clients[name] = Client(client.topics)
             return
+        # After a failed request, a member sends all fields again (KIP-848).
+        client.has_sent_topics = not is_lost
         if not is_lost:
             client.epoch = result.member_epoch
-            client.has_sent_topics = True
             if result.assignment is not None:
                 client.assigned = set(partitions_of(result.assignment))
                 assert client.assigned <= self.stored.keys() & self.partitions(client.topics)
