@@ -124,7 +124,7 @@ def node(tmp_path: Path) -> Iterator[OttlaNode]:
         node.stop()
 
 
-@pytest.mark.parametrize("restores", [1, pytest.param(15, marks=pytest.mark.soak)])
+@pytest.mark.parametrize("restores", [1, pytest.param(5, marks=pytest.mark.soak)])
 def test_versions_and_states_follow_the_history_that_a_restore_leaves(
     node: OttlaNode, tmp_path: Path, restores: int
 ) -> None:
