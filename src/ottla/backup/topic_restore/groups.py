@@ -15,6 +15,7 @@ from ottla.backup.topic_restore.survey import PartitionSurvey
 from ottla.client import Admin, GroupDescription, KafkaError, OffsetAndMetadata
 from ottla.model import TopicPartition
 from ottla.monitoring.jobs import RunningSink
+from ottla.monitoring.observers.consumer_groups import SINK_GROUP_PREFIX
 from ottla.operations import offset_reset
 from ottla.operations.groups import committed_offsets, share_progress, topics_of_members
 from ottla.operations.rows import SeekRow
@@ -22,7 +23,6 @@ from ottla.wire.errors import ErrorCode
 
 Positions = dict[str, dict[int, int]]
 """Offsets in one topic, by group and partition."""
-_SINK_GROUP_PREFIX: Final = "connect-"
 _SQL_QUERY_GROUP: Final = re.compile(r"(_confluent-ksql-.*?)query_")
 
 
@@ -69,7 +69,7 @@ class ClusterGroups(NamedTuple):
         return name in self.described and bool(self.described[name].members)
 
     def _is_running(self, name: str) -> bool:
-        if self.sinks is None and name.startswith(_SINK_GROUP_PREFIX):
+        if self.sinks is None and name.startswith(SINK_GROUP_PREFIX):
             return True
         # A query whose input is missing has left its group. Its server starts it again as soon as the topic exists.
         query = _SQL_QUERY_GROUP.match(name)

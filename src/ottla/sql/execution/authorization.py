@@ -36,9 +36,8 @@ async def visible_catalog(caller: Caller, catalog: Catalog, statement: nodes.Sta
         return catalog  # ALL must not silently skip a query.
     asked: set[str] = set()
     described: set[str] = set()
-    while (
-        unknown := catalog.topics().union(catalog.replaced_topics) - asked
-    ):  # Another server may add a stream meanwhile.
+    # Another server may add a stream meanwhile.
+    while unknown := catalog.topics().union(catalog.replaced_topics) - asked:
         asked |= unknown
         described |= await caller.visible_topics(unknown)
     view = view_of(catalog, described, caller.principal)
