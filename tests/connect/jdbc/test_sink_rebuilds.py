@@ -18,7 +18,7 @@ from harness.change_pipeline import (
     rename_key,
     resume_late,
 )
-from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db, dead_letters
+from harness.jdbc_databases import CONFLUENT_SINK, DEBEZIUM_SINK, TOLERANT, Db, dead_letters
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import plan, rebuild
 from ottla.connect.connectors.jdbc.sink import task as task_module
@@ -384,6 +384,60 @@ def test_a_restored_topic_causes_a_rebuild(db: Db, task_count: int, keeps_ids: b
             task.restart()
         copy.write(id=3, n=0)
         copy.settle()
+
+
+def keep_a_later_row_in_a_restore(copy: Pipeline, db: Db) -> None:
+    """Have the copy keep the row 9, and the status say so. The source has the rows 1 and 2."""
+    copy.write(id=1, n=0)
+    with copy.undone_by_restore():
+        copy.write(id=9, n=0)
+        copy.settle()
+    copy.write(id=2, n=0)
+    for _ in range(2):
+        copy.run()
+        assert "table t may differ from its source, because its topic was restored" in copy.status
+        copy.tasks[0].restart()
+    assert db.rows() == [(1, 0), (2, 0), (9, 0)]
+
+
+@pytest.mark.parametrize("remedy", ["DELETE FROM t", "DROP TABLE t"])
+def test_a_users_table_is_named_after_a_restore_until_it_is_filled_again(db: Db, remedy: str) -> None:
+    db.run("CREATE TABLE t (id INT PRIMARY KEY, n INT)")
+    with pipeline(db) as copy:
+        keep_a_later_row_in_a_restore(copy, db)
+        db.run(remedy)
+        copy.tasks[0].offsets.clear()
+        copy.tasks[0].restart()
+        copy.settle()
+    assert db.rows() == [(1, 0), (2, 0)]
+
+
+def test_a_user_may_keep_a_table_that_differs_after_a_restore(db: Db) -> None:
+    """The sink has created the table, but may not alter it."""
+    settings = {
+        "connector.class": CONFLUENT_SINK,
+        "connection.url": db.url,
+        "topics": "shop.t",
+        "table.name.format": "t",
+        "insert.mode": "upsert",
+        "pk.mode": "record_key",
+        "delete.enabled": "true",
+        "auto.create": "true",
+        "transforms": "row",
+        "transforms.row.type": "org.apache.kafka.connect.transforms.ExtractField$Value",
+        "transforms.row.field": "after",
+    }
+    with Pipeline(settings) as copy:
+        keep_a_later_row_in_a_restore(copy, db)
+        copy.run()
+        assert f"to keep it as it is, delete its rows in {positions.TABLE}" in copy.status
+        db.run(f"DELETE FROM {positions.TABLE} WHERE table_name = 't'")
+        copy.settle()
+        with copy.undone_by_restore():
+            copy.write(id=8, n=0)
+            copy.settle()
+        copy.run()
+        assert "table t may differ" in copy.status
 
 
 def test_a_sink_leaves_another_sinks_copy_of_a_restored_topic_alone(sqlite: Db) -> None:

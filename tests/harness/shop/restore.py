@@ -24,6 +24,7 @@ TRAFFIC_SECONDS = 10.0
 SNAPSHOT_SECONDS = 900.0
 """The paid orders of the whole run become jobs again."""
 GAP = r"connector shop-capture has failed: .*reset the offsets"
+LATER_ROWS = r"shop-reports.*table interest may differ from its source"
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -77,10 +78,7 @@ def run_drill(source: Shop, journal: Journal, moment: Moment, random: Random, *,
             (shop.outbox / f"{number}.txt").write_text(moment.receipts_after[number])
         for worker in shop.workers:
             worker.start()
-        shop.database.value("DROP DATABASE reports WITH (FORCE)")
-        shop.database.value("CREATE DATABASE reports")
-        admin.run("connect", "offsets", "shop-reports", "--reset", "--yes")
-        admin.run("connect", "resume", "shop-reports")
+        _refill_reports(shop, say)
         wait_for_results(shop, restored)
 
         say("its results are those of the moment; the capture resumes")
@@ -95,6 +93,17 @@ def run_drill(source: Shop, journal: Journal, moment: Moment, random: Random, *,
         with Workload(shop, restored, random).running():
             time.sleep(TRAFFIC_SECONDS)
         check_final_results(shop, restored)
+
+
+def _refill_reports(shop: Shop, say: Callable[[str], None]) -> None:
+    """Their database is ahead of the moment. Do what health advises."""
+    admin = shop.cluster.admin
+    admin.run("connect", "resume", "shop-reports")
+    say(f"  health: {shop.health.wait_until_named(LATER_ROWS)}")
+    admin.run("connect", "stop", "shop-reports")
+    shop.database.value("DROP TABLE IF EXISTS revenue, revenue_by_size, interest", "reports")
+    admin.run("connect", "offsets", "shop-reports", "--reset", "--yes")
+    admin.run("connect", "resume", "shop-reports")
 
 
 def _snapshot(journal: Journal, restored: Journal) -> list[Change]:

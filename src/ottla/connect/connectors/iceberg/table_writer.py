@@ -5,7 +5,6 @@ before those offsets. So no record is added twice, whether the other writer is a
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final
 
 from msgspec import Struct
 from pyiceberg.catalog import Catalog
@@ -37,8 +36,6 @@ from ottla.connect.connectors.iceberg.routing import Change, Operation, UnfitRec
 from ottla.connect.connectors.iceberg.settings import TableOptions
 from ottla.connect.connectors.iceberg.snapshots import FileChanges, add_snapshot
 from ottla.wire.conditions import is_erasure
-
-_REFILL_REMEDY: Final = "stop the connector, empty or drop the table, and reset the offsets"
 
 
 class TaskResources(Struct, frozen=True, kw_only=True):
@@ -130,7 +127,7 @@ class TableWriter:
             if is_own:
                 self._destination.close()
                 raise RebuildNeededError(self._name, positions.REASON)
-            self._task.warn(f"{self._name} may differ from its source, because {positions.REASON}: {_REFILL_REMEDY}")
+            self._task.warn(positions.may_differ(self._name))
         self._firsts = first_offsets(table.metadata, self._task.connector, self._options.branch)
         self._task.show_incomplete(self._name, incomplete_rows(table, self._task.connector, self._options.branch))
         return True
@@ -157,7 +154,7 @@ class TableWriter:
         if adds_a_row and offset < self._firsts.get(partition, 0):
             self._task.warn(
                 f"{self._name} lacks records that are skipped, because it got later ones after it was created or "
-                f"emptied: to write them, {_REFILL_REMEDY}"
+                f"emptied: to write them, {positions.REFILL_REMEDY}"
             )
 
     def _truncate(self, partition: str) -> None:

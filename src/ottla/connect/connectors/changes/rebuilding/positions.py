@@ -12,6 +12,7 @@ from msgspec import Struct
 from ottla.connect.api.output import TopicExtent
 
 REASON: Final = "its topic was restored or created again"
+REFILL_REMEDY: Final = "stop the connector, empty or drop the table, and reset the offsets"
 
 
 class Position(Struct, frozen=True):
@@ -33,3 +34,8 @@ def is_from_another_log(positions: Iterable[Position], extent_of: Callable[[str]
         if extent and (extent.topic_id != position.topic_id or extent.ends.get(position.partition, 0) < position.end):
             return True
     return False
+
+
+def may_differ(table: str) -> str:
+    """Return the warning about a copy from another log that the sink may not rebuild."""
+    return f"{table} may differ from its source, because {REASON}: {REFILL_REMEDY}"

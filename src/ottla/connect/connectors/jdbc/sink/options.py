@@ -55,3 +55,8 @@ class Options(Struct, frozen=True, kw_only=True):
     def rebuilds(self) -> bool:
         """Return True if it may build the copy of a table anew from the topic."""
         return self.mode == "upsert" and self.creates and self.evolves
+
+    @property
+    def stores_positions(self) -> bool:
+        """Return True if its tables are copies of their topics, and it may create a table for their positions."""
+        return self.mode == "upsert" and self.creates and self.deletes

@@ -82,8 +82,7 @@ class JdbcSinkTask(SinkTask):
         )
         self._holds = Holds()
         self._absence = absence.Absence(context)
-        self._positions = Positions(context, self._routes)
-        self._follows_deletes = options.rebuilds and options.deletes
+        self._positions = Positions(context, self._routes, may_rebuild=options.rebuilds)
         self._is_idle = True
         """There has been no put since the last flush."""
         self._backlog_time = time.monotonic()
@@ -105,8 +104,9 @@ class JdbcSinkTask(SinkTask):
         self._keyless.release(offsets)
         self._keyless_tables.assigned(offsets)
         self._holds.release(offsets)
-        if self._follows_deletes:
+        if self._options.rebuilds and self._options.deletes:
             self._absence.assigned(offsets)
+        if self._options.stores_positions:
             self._positions.assigned(offsets)
         for partition in offsets:
             self._store.release(partition)
@@ -145,7 +145,7 @@ class JdbcSinkTask(SinkTask):
         if self._keyless_tables.needs_database and not closing:
             with self._connected() as session:
                 self._keyless_tables.refresh(session.database)
-        if self._follows_deletes and not closing:
+        if self._options.stores_positions and not closing:
             self._store_positions(self._holds.written(offsets))
         if not (self._holds.held or self._rebuilds.pending):
             self._context.input.release()
@@ -245,7 +245,7 @@ class JdbcSinkTask(SinkTask):
             self._refresh(session)
             records = self._without_held(records)
             changes = self._rebuilds.unapplied(self._changes(records, reject))
-            if self._options.rebuilds:
+            if self._options.rebuilds or self._options.stores_positions:
                 self._routes.note(changes)
             tables = self._rebuilds.pending.keys()
             if rebuilding := [change for change in changes if change.table in tables] if tables else []:
@@ -373,7 +373,7 @@ class JdbcSinkTask(SinkTask):
             self._next_recheck = recheck_start + wasted / _RECHECK_SHARE
 
     def _show_status(self) -> None:
-        reasons = [*self._holds.errors, *self._rebuilds.lines, *self._missed_lines()]
+        reasons = [*self._holds.errors, *self._rebuilds.lines, *self._positions.lines, *self._missed_lines()]
         for table, count in self._store.counts().items():
             waiting = "1 change waits" if count == 1 else f"{count} changes wait"
             reasons.append(f"table {table}: {waiting}, {self._store.first_reason(table) or 'to be applied in turn'}")

@@ -1,4 +1,4 @@
-"""The positions of the sink's own copies in their topics, in a table of the target.
+"""The positions of the sink's copies in their topics, in a table of the target.
 
 They only show that a topic has been replaced, so they are stored after the rows, and not at every flush.
 """
@@ -11,9 +11,9 @@ from typing import Final
 
 from ottla.connect.api import SinkContext, TopicPartition
 from ottla.connect.connectors.changes.errors import TableError
-from ottla.connect.connectors.changes.rebuilding.positions import Position, is_from_another_log
+from ottla.connect.connectors.changes.rebuilding.positions import Position, is_from_another_log, may_differ
 from ottla.connect.connectors.changes.rebuilding.routes import Routes
-from ottla.connect.connectors.databases.model import Database
+from ottla.connect.connectors.databases.model import Database, Table
 from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import is_own, key_columns
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import digest
@@ -36,46 +36,64 @@ _Place = tuple[str, TopicPartition]
 class Positions:
     """Those of one task's partitions. Methods raise ``KafkaError`` and the driver's errors."""
 
-    def __init__(self, context: SinkContext, routes: Routes) -> None:
+    def __init__(self, context: SinkContext, routes: Routes, *, may_rebuild: bool) -> None:
         self._context = context
+        self._may_rebuild = may_rebuild
         self._routes = routes
         self._connector = digest(context.name)
         """Another sink may copy the same topics to other tables, which this one cannot rebuild."""
         self._unchecked: set[str] = set()
         """The topics whose copies are not known to be from their present log."""
         self._replaced: dict[str, tuple[str, ...]] = {}
+        self._differing: dict[str, tuple[str, ...]] = {}
+        """The tables from another log that only their owners may repair. Their old positions stay until then."""
+        self._next_check = 0.0
         self._topic_ids: dict[str, str] = {}
         self._stored: dict[_Place, int] = {}
         self._next_store = 0.0
         self._has_warned = False
+
+    @property
+    def lines(self) -> list[str]:
+        """The lines for the task's status."""
+        keep = f"to keep it as it is, delete its rows in {TABLE}"
+        return [f"table {may_differ(table)}; {keep}" for table in self._differing]
 
     def assigned(self, partitions: Collection[TopicPartition]) -> None:
         """Take on partitions, also those whose topic was created again."""
         for partition in partitions:
             self._unchecked.add(partition.topic)
             self._topic_ids.pop(partition.topic, None)
-        self._replaced = {}
+        self._replaced, self._differing = {}, {}
         self._stored = {place: end for place, end in self._stored.items() if place[1] not in partitions}
 
     def needs_check(self, rebuilding: Collection[str]) -> bool:
-        return bool(self._unchecked) and not (self._replaced and self._replaced.keys() <= set(rebuilding))
+        if self._replaced:
+            return not self._replaced.keys() <= set(rebuilding)
+        return bool(self._unchecked) and (not self._differing or time.monotonic() >= self._next_check)
 
     def check(self, session: Session) -> dict[str, tuple[str, ...]]:
         """Return the sink's own tables that were written from another log, each with those topics."""
         by_table: dict[str, list[Position]] = {}
-        for table, position in self._load(session.database):
+        for name, position in self._load(session.database):
             if position.topic in self._unchecked:
-                by_table.setdefault(table, []).append(position)
-        self._replaced = {}
-        for table, positions in by_table.items():
+                by_table.setdefault(name, []).append(position)
+        replaced, differing = {}, {}
+        for name, positions in by_table.items():
             if not is_from_another_log(positions, self._context.input.extent):
                 continue
-            if _is_own(session, table):
-                self._replaced[table] = tuple(sorted({position.topic for position in positions}))
+            topics = tuple(sorted({position.topic for position in positions}))
+            table = _keyed_table(session, name)
+            if table is not None and self._may_rebuild and is_own(table):
+                replaced[name] = topics
+            elif table is not None and _has_rows(session.database, table):
+                differing[name] = topics
             else:
-                remove_positions(session.database, table)
-        self._unchecked = {topic for topics in self._replaced.values() for topic in topics}
-        return self._replaced
+                remove_positions(session.database, name)
+        self._replaced, self._differing = replaced, differing
+        self._unchecked = {topic for topics in (replaced | differing).values() for topic in topics}
+        self._next_check = time.monotonic() + _STORE_SECONDS
+        return replaced
 
     def forget(self, tables: Collection[str]) -> None:
         """Have the positions of tables stored again, because a rebuild removes them."""
@@ -98,7 +116,7 @@ class Positions:
         for (table, partition), end in ends.items():
             try:
                 with about_table(session.database, TABLE):
-                    if _is_own(session, table):
+                    if _keyed_table(session, table) is not None:
                         self._store(session.database, table, partition, end)
             except TableError as error:
                 if not self._has_warned:
@@ -151,7 +169,14 @@ def _create(database: Database) -> None:
             raise
 
 
-def _is_own(session: Session, name: str) -> bool:
+def _keyed_table(session: Session, name: str) -> Table | None:
     """A copy without a key has its position in ``keyless_tables``."""
     table = session.destinations.find(name)
-    return table is not None and bool(key_columns(table)) and is_own(table)
+    return table if table is not None and key_columns(table) else None
+
+
+def _has_rows(database: Database, table: Table) -> bool:
+    """Return True also if the sink may not read the table."""
+    with suppress(TableError), about_table(database, table.name):
+        return bool(database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1"))
+    return True
