@@ -167,6 +167,16 @@ def test_tasks_share_the_objects(directory: S3Directory) -> None:
     assert sorted(shares[0] + shares[1]) == list(range(8))
 
 
+def test_a_poll_takes_only_a_few_large_rows_of_parquet(directory: S3Directory) -> None:
+    rows, file = [{"text": "x" * 3_000_000}] * 5, io.BytesIO()
+    pq.write_table(pa.Table.from_pylist(rows), file)
+    directory.store.put("file", file.getvalue())
+    with SourceTester(directory.source("Parquet", GENERIC)) as source:
+        counts = [len(source.poll()) for _ in range(30)]
+    assert sum(counts) == 5
+    assert max(counts) <= 3
+
+
 def test_files_of_other_writers(directory: S3Directory) -> None:
     rows, avro, parquet = [{"day": date(2024, 1, 2), "list": [1]}] * 3, io.BytesIO(), io.BytesIO()
     day, items = {"type": "int", "logicalType": "date"}, {"type": "array", "items": "long"}

@@ -44,12 +44,13 @@ class ParquetRows:
                 writer.write_table(pa.Table.from_batches(batches))
 
 
-def read_parquet(file: IO[bytes]) -> Iterator[tuple[Any, DataType]]:
-    """Yield the values of a file, each with its schema."""
+def read_parquet(file: IO[bytes]) -> Iterator[tuple[Any, DataType, int]]:
+    """Yield the values of a file, each with its schema and the mean size of the rows around it."""
     parquet = pq.ParquetFile(file, buffer_size=_READ_BYTES, pre_buffer=False)
     schema = from_arrow_fields(parquet.schema_arrow)
     convert = avro_value_reader(schema)  # As in Avro, only maps need a conversion: they are read as pairs.
     is_wrapped = _WRAPPED in (parquet.schema_arrow.metadata or {})
     for batch in parquet.iter_batches(_READ_ROWS, use_threads=False):
+        size = batch.nbytes // max(batch.num_rows, 1)
         for row in map(convert, batch.to_pylist()):
-            yield (row["value"], schema.fields[0].type) if is_wrapped else (row, schema)
+            yield (row["value"], schema.fields[0].type, size) if is_wrapped else (row, schema, size)

@@ -66,12 +66,11 @@ def _items(file: IO[bytes], form: str, config: Values, *, is_compressed: bool) -
     if form == "AvroFormat":
         from ottla.connect.connectors.objects.avro_files import read_avro  # noqa: PLC0415 - slow
 
-        values = enumerate(read_avro(file), 1)
-        return (Item(number, value, schema, size=size) for number, (value, schema, size) in values)
+        return _numbered(read_avro(file))
     if form == "ParquetFormat":
         from ottla.connect.connectors.objects.parquet import read_parquet  # noqa: PLC0415 - needs an extra
 
-        return (Item(number, *typed) for number, typed in enumerate(read_parquet(file), 1))
+        return _numbered(read_parquet(file))
     if is_compressed:
         file = cast(IO[bytes], gzip.GzipFile(fileobj=file))
     if form == "CsvFormat":
@@ -84,6 +83,10 @@ def _items(file: IO[bytes], form: str, config: Values, *, is_compressed: bool) -
         return _decoded(lines, lambda line: codec.from_bytes("the line", line.strip(_JSON_PADDING)))
     records = _split(file, separator_of(config[FORMAT_BYTEARRAY_SEPARATOR]))
     return _decoded(records, lambda data: (data, _BYTES) if form == "ByteArrayFormat" else (data.decode(), _STRING))
+
+
+def _numbered(values: Iterator[tuple[Any, DataType | None, int]]) -> Iterator[Item]:
+    return (Item(number, value, schema, size=size) for number, (value, schema, size) in enumerate(values, 1))
 
 
 def _decoded(records: Iterator[Line], decode: Callable[[bytes], tuple[Any, DataType | None]]) -> Iterator[Item]:
