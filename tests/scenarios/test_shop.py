@@ -47,10 +47,13 @@ def test_the_rules_of_wallets(earned: int, spent: list[int], breach: str | None)
 
 
 def test_a_leak_does_not_level_off() -> None:
-    level = [resources.Sample(100 + min(step, 20), 50 + step % 3, 1000 * step, {}) for step in range(60)]
-    leaking = [resources.Sample(100 + step, 50 + step, step**3, {}) for step in range(60)]
+    level = [
+        resources.Sample(100 + min(step, 20), 50 + step % 3, 1000 * step, max(9000 - 900 * step, 50), {})
+        for step in range(60)
+    ]
+    leaking = [resources.Sample(100 + step, 50 + step, step**3, 90 + step, {}) for step in range(60)]
     assert list(resources.growth_breaches("node", level)) == []
-    assert len(list(resources.growth_breaches("node", leaking))) == 3
+    assert len(list(resources.growth_breaches("node", leaking))) == 4
 
 
 def test_a_slow_leak_of_one_process_is_named() -> None:
@@ -63,7 +66,7 @@ def test_a_slow_leak_of_one_process_is_named() -> None:
         }
         if minute > 12:
             mib["started later"] = minute
-        return resources.Sample(0, 0, 0, {name: round(size * resources.MIB) for name, size in mib.items()})
+        return resources.Sample(0, 0, 0, 0, {name: round(size * resources.MIB) for name, size in mib.items()})
 
     samples = [sample_at(second / 60) for second in range(0, 24 * 60, round(resources.SAMPLE_SECONDS))]
     named = [text.partition(" of node")[0] for text in resources.leaks("node", samples)]

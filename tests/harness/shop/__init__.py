@@ -11,7 +11,7 @@ Nobody intervenes except to end a fault. `ottla cluster health` must name each l
 | `workload`, `journal` | the traffic; its record |
 | `oracle`, `results` | the results that a journal must have; those that the shop has |
 | `faults` | kills, migrations, a changed query, a full disk, an added and removed broker |
-| `health`, `resources` | `ottla cluster health`; memory, descriptors and disk space |
+| `health`, `resources`, `cleanup` | `ottla cluster health`; memory, descriptors and disk space; short segments |
 | `restore` | the same comparison in a cluster that is restored to a moment between two faults |
 | `run` | all of that for one seed |
 """

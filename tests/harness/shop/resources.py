@@ -1,7 +1,7 @@
 """Memory, file descriptors and disk space over time, and the rule that they level off.
 
-The shop keeps all its records, so its disks grow with the traffic. For them the rule is that the growth does not speed
-up.
+The shop keeps all its records, so its topics and its backup grow with the traffic. That growth must not speed up.
+Everything else on a node's disk must level off (`cleanup`).
 
 A slow leak is small beside the memory of a whole node, so the anonymous memory of each process is judged too.
 """
@@ -16,6 +16,7 @@ from typing import NamedTuple
 
 from harness.processes import anonymous_bytes, descendants, usage
 from harness.shop.application import Shop
+from harness.shop.cleanup import KEPT
 
 MIB = 2**20
 SAMPLE_SECONDS = 10.0
@@ -26,7 +27,9 @@ PERIODS = 6
 DESCRIPTOR_GROWTH_MAX = 0.1
 DESCRIPTORS_OF_CLIENTS = 10
 """Connections come and go."""
-DISK_SPEEDUP_MAX = 1.5
+KEPT_SPEEDUP_MAX = 1.5
+CLEANED_GROWTH_MAX = 0.05
+"""Of the size before any cleanup. Without one, a third adds 22%. The state of the queries grows with the orders."""
 
 
 class Sample(NamedTuple):
@@ -34,14 +37,15 @@ class Sample(NamedTuple):
 
     resident_bytes: int
     descriptors: int
-    disk_bytes: int
+    kept_bytes: int
+    cleaned_bytes: int
+    """The rest of the disk space: internal topics, the results of queries, their state, and the metadata."""
     anonymous_bytes: dict[str, int]
     """Of each of the processes."""
 
 
 def take_samples(shop: Shop) -> dict[str, Sample]:
     directories = {node.name: shop.cluster.data(number) for number, node in shop.cluster.nodes.items()}
-    directories[shop.backup.name] = shop.backup_location
     samples = {}
     for program in shop.programs:
         if program.process is None:
@@ -53,8 +57,14 @@ def take_samples(shop: Shop) -> dict[str, Sample]:
                 resident_bytes += usage(pid).resident_bytes
                 descriptors += len(os.listdir(f"/proc/{pid}/fd"))
                 anonymous[f"{_module_of(pid)} {pid}"] = anonymous_bytes(pid)
-        disk_bytes = _disk_bytes(directories[program.name]) if program.name in directories else 0
-        samples[program.name] = Sample(resident_bytes, descriptors, disk_bytes, anonymous)
+        kept_bytes = _disk_bytes(shop.backup_location) if program is shop.backup else 0
+        cleaned_bytes = 0
+        for partition in directories[program.name].glob("*/") if program.name in directories else ():
+            if partition.name.startswith(KEPT):
+                kept_bytes += _disk_bytes(partition)
+            else:
+                cleaned_bytes += _disk_bytes(partition)
+        samples[program.name] = Sample(resident_bytes, descriptors, kept_bytes, cleaned_bytes, anonymous)
     return samples
 
 
@@ -66,10 +76,11 @@ def growth_breaches(name: str, samples: Sequence[Sample]) -> Iterator[str]:
         yield f"the memory of {name} grew from {middle.resident_bytes // MIB} to {last.resident_bytes // MIB} MiB"
     if last.descriptors > middle.descriptors * (1 + DESCRIPTOR_GROWTH_MAX) + DESCRIPTORS_OF_CLIENTS:
         yield f"the descriptors of {name} grew from {middle.descriptors} to {last.descriptors}"
-    earlier, later = middle.disk_bytes - first.disk_bytes, last.disk_bytes - middle.disk_bytes
-    # Compaction frees space in steps, so the growth since the start counts too.
-    if later > max(earlier, first.disk_bytes * third // len(samples)) * DISK_SPEEDUP_MAX:
-        yield f"the disk of {name} grew by {earlier // MIB} MiB, and then by {later // MIB} MiB"
+    earlier, later = middle.kept_bytes - first.kept_bytes, last.kept_bytes - middle.kept_bytes
+    if later > earlier * KEPT_SPEEDUP_MAX:
+        yield f"the records that {name} keeps grew by {earlier // MIB} MiB, and then by {later // MIB} MiB"
+    if last.cleaned_bytes - middle.cleaned_bytes > samples[0].cleaned_bytes * CLEANED_GROWTH_MAX:
+        yield f"the other files of {name} grew from {middle.cleaned_bytes // MIB} to {last.cleaned_bytes // MIB} MiB"
 
 
 def leaks(name: str, samples: Sequence[Sample]) -> Iterator[str]:
@@ -92,7 +103,7 @@ def describe(samples: dict[str, Sample]) -> str:
     return "; ".join(
         f"{name} {sample.resident_bytes // MIB} MiB "
         f"(anonymous {' + '.join(f'{size / MIB:.1f}' for size in sample.anonymous_bytes.values())}), "
-        f"{sample.descriptors} fds, disk {sample.disk_bytes // MIB} MiB"
+        f"{sample.descriptors} fds, disk {sample.kept_bytes // MIB} MiB kept + {sample.cleaned_bytes // MIB} MiB"
         for name, sample in samples.items()
     )
 
@@ -101,7 +112,8 @@ def _typical(samples: Sequence[Sample]) -> Sample:
     return Sample(
         resident_bytes=median_low(sample.resident_bytes for sample in samples),
         descriptors=median_low(sample.descriptors for sample in samples),
-        disk_bytes=median_low(sample.disk_bytes for sample in samples),
+        kept_bytes=median_low(sample.kept_bytes for sample in samples),
+        cleaned_bytes=median_low(sample.cleaned_bytes for sample in samples),
         anonymous_bytes={},
     )
 

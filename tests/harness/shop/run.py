@@ -10,6 +10,7 @@ from random import Random
 from harness.processes import wait_until
 from harness.shop import resources
 from harness.shop.application import PERMISSIONS, Shop, new_database, new_shop
+from harness.shop.cleanup import shorten_segments
 from harness.shop.faults import REPEATABLE, SMALL_DISK_NODE, Fault, Faults
 from harness.shop.health import PATIENCE_SECONDS
 from harness.shop.journal import Journal
@@ -116,6 +117,8 @@ def _schedule(settings: Settings, random: Random) -> Iterator[Fault]:
 def _watch_resources(shop: Shop, workload: Workload, seconds: float, say: Callable[[str], None]) -> list[str]:
     """Let the traffic go on without faults. Return what does not level off."""
     history = defaultdict(list)
+    if seconds:
+        shorten_segments(shop)
     for count in range(round(seconds / SAMPLE_SECONDS)):
         time.sleep(SAMPLE_SECONDS)
         shop.check_alive()
