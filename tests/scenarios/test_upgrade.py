@@ -1,4 +1,4 @@
-"""A cluster of the previous release is upgraded as docs/upgrading.md says, under traffic from that release's client.
+"""A cluster of the previous release is upgraded as docs/upgrading.md says, under traffic from either release's client.
 
     orders (PostgreSQL) -> capture -> revenue --+
     clicks -> paid -> costs --------------------+-> margins -> JDBC sink (PostgreSQL)
@@ -59,8 +59,12 @@ class RestorePoint(NamedTuple):
     journal: Journal
 
 
-def test_a_running_cluster_is_upgraded_node_by_node(tmp_path: Path) -> None:
+@pytest.mark.parametrize("first", ["nodes", "programs"])
+def test_a_running_cluster_is_upgraded_node_by_node(tmp_path: Path, first: str) -> None:
     with running_shop(tmp_path) as shop:
+        if first == "programs":
+            shop.cluster.stop("traffic")
+            start_traffic(shop, CURRENT, first_id=500_000)
         upgrade_nodes(shop)
         print("longest pauses in seconds:", shop.journal.longest_pauses())
         earlier = finish(shop, shop.previous)
@@ -149,11 +153,15 @@ def create_pipeline(shop: Shop) -> None:
 
 
 def start_programs(shop: Shop, release: Release, *, first_id: int) -> None:
+    start_traffic(shop, release, first_id=first_id)
+    shop.cluster.launch("backup", release, "-m", "ottla", "backup", "create", "backup", "--follow", "--interval", "5s")
+    wait_for_restore_point(shop, release)
+
+
+def start_traffic(shop: Shop, release: Release, *, first_id: int) -> None:
     database = f"host=127.0.0.1 port={shop.database.port} user=test dbname=postgres"
     shop.cluster.launch("traffic", release, "-P", str(TRAFFIC), str(shop.journal.path), database, str(first_id))
-    shop.cluster.launch("backup", release, "-m", "ottla", "backup", "create", "backup", "--follow", "--interval", "5s")
     wait_for_traffic(shop)
-    wait_for_restore_point(shop, release)
 
 
 def wait_for_traffic(shop: Shop) -> None:
