@@ -62,6 +62,8 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
         faults = Faults(shop=shop, workload=workload, journal=journal, disk=disk, random=random, say=say)
         with workload.running():
             moment = _inflict(faults, settings)
+            if settings.restores:
+                wait_for_backup(shop, moment)  # Before short segments let compaction remove what it needs.
             growth = _watch_resources(shop, workload, settings.calm_seconds, say)
         for breach in growth:
             say(breach)
@@ -71,7 +73,6 @@ def run_shop(settings: Settings, home: Path, postgres: Path, say: Callable[[str]
         shop.cluster.admin.run("plan", shop.files / "shop.toml", "--check")
         say("the results are equal, health is clean, and the cluster matches the manifest")
         if settings.restores:
-            wait_for_backup(shop, moment)
             shop.kill()
             run_drill(shop, journal, moment, random, say=say)
             say("the restored results are equal, and health is clean")
