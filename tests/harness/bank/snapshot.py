@@ -107,5 +107,24 @@ def _read(
                     records[partition][record.offset] = record
             return all(consumer.position(partition) >= end for partition, end in ends.items())
 
-        wait_until(is_at_end, seconds=HANG_SECONDS, what=f"the ends of all partitions, {isolation}", pause=0)
+        try:
+            wait_until(is_at_end, seconds=HANG_SECONDS, what=f"the ends of all partitions, {isolation}", pause=0)
+        except TimeoutError as error:
+            positions = {partition: consumer.position(partition) for partition in ends}
+            error.add_note(_describe_unread(bootstrap, positions, ends))
+            raise
     return records
+
+
+def _describe_unread(
+    bootstrap: str, positions: Mapping[TopicPartition, int], ends: Mapping[TopicPartition, int]
+) -> str:
+    unread = [partition for partition, end in ends.items() if positions[partition] < end]
+    with Admin(bootstrap) as admin:
+        stable = _offsets(admin, unread, "latest", read_committed=True)
+        producers = admin.describe_producers(unread)
+        lines = [
+            f"{each} is read up to {positions[each]} of {ends[each]}, and stable up to {stable[each]}: {producers[each]}"
+            for each in unread
+        ]
+        return "\n".join([*lines, *map(str, admin.list_transactions())])
