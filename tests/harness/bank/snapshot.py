@@ -124,7 +124,7 @@ def _describe_unread(
         stable = _offsets(admin, unread, "latest", read_committed=True)
         producers = admin.describe_producers(unread)
         lines = [
-            f"{each} is read up to {positions[each]} of {ends[each]}, and stable up to {stable[each]}: {producers[each]}"
+            f"{each} is read to {positions[each]} of {ends[each]}, and stable to {stable[each]}: {producers[each]}"
             for each in unread
         ]
         return "\n".join([*lines, *map(str, admin.list_transactions())])
