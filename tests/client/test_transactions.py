@@ -4,10 +4,12 @@ from __future__ import annotations
 
 import asyncio
 from collections.abc import Awaitable, Callable
+from pathlib import Path
 from typing import Any
 
 import pytest
 
+from harness.clusters import OttlaNode
 from ottla.client import (
     Admin,
     Consumer,
@@ -81,6 +83,41 @@ def test_commit_and_abort(bootstrap: str, make_topic: Callable[..., str], run: R
         assert set(everything) >= {b"0", b"2", b"4"}
 
     run(main())
+
+
+def test_a_transaction_that_begins_during_an_outage_takes_in_no_record_of_the_next(tmp_path: Path, run: Run) -> None:
+    """If both had one epoch, a record that overtakes the first one's marker would be committed with it."""
+    node, partition = OttlaNode(tmp_path / "data"), TopicPartition("orders", 0)
+
+    async def main() -> None:
+        async with Producer(node.bootstrap, transactional_id="shop") as producer, Admin(node.bootstrap) as admin:
+
+            async def epoch() -> int:
+                states = (await admin.describe_producers([partition]))[partition]
+                assert not isinstance(states, KafkaError)
+                return states[0].producer_epoch
+
+            async with producer.transaction():
+                await producer.send("orders", b"before", partition=0)
+            await asyncio.to_thread(node.kill)
+            await producer.begin_transaction()
+            await asyncio.to_thread(node.start)
+            await producer.send("orders", b"during", partition=0)
+            first_epoch = await epoch()
+            await producer.commit_transaction()
+
+            await producer.begin_transaction()
+            await producer.send("orders", b"aborted", partition=0)
+            second_epoch = await epoch()
+            await producer.abort_transaction()
+        assert await committed_values(node.bootstrap, "orders") == [b"before", b"during"]
+        assert second_epoch > first_epoch
+
+    node.start()
+    try:
+        run(main())
+    finally:
+        node.kill()
 
 
 def test_nothing_sent_is_nothing_to_end(bootstrap: str, unique: Callable[[str], str], run: Run, version: str) -> None:

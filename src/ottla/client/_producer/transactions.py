@@ -1,8 +1,9 @@
 """The transactions of one producer (KIP-98, KIP-360, KIP-447, KIP-890), with brokers of transaction version 1 and 2.
 
 With version 2, a partition joins a transaction when the producer writes to it, and every end of a transaction begins a
-new epoch. With version 1, the producer first tells the coordinator the partitions and groups. The version is determined
-for each transaction, because a cluster may be upgraded in between.
+new epoch. With version 1, the producer first tells the coordinator the partitions and groups. The version changes only
+with an epoch from InitProducerId. After a transaction of version 1, one of version 2 would have the same epoch and
+would not wait for the markers, so its first records could end with the earlier transaction.
 
 The states are ``ready`` -> ``open`` -> ``ending`` -> ``ready``. After an error the state is ``failed`` (abort, then
 continue) or ``dead`` (fenced or not authorized: close the producer). An error that is raised is ``fatal`` if and only
@@ -118,7 +119,6 @@ class Transactions:
     def begin(self) -> None:
         """Open a transaction, without a request. Raises ``KafkaError`` if the producer is dead."""
         self._check("ready")
-        self._v2 = self._speaks_v2()
         self.state = "open"
         self.number += 1
         self._touched = False
