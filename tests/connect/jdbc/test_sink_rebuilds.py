@@ -90,6 +90,18 @@ def test_a_column_becomes_text_in_place_and_a_number_again_by_a_rebuild(db: Db) 
     assert tables(db) == ["other", "t"]
 
 
+@pytest.mark.parametrize("exists", [False, True])
+def test_a_new_column_follows_a_change_of_type_within_its_first_batch(db: Db, exists: bool) -> None:
+    with pipeline(db) as copy:
+        if exists:
+            copy.write(id=1)
+            copy.settle()
+        copy.write(id=1, code="7")
+        copy.write(id=1, code=7)
+        copy.settle()
+    assert db.rows() == [(1, 7)]
+
+
 def test_a_late_record_does_not_give_a_column_its_earlier_type_again(sqlite: Db) -> None:
     with pipeline(sqlite, partitions=2, task_count=2) as copy:
         copy.write(id=0, code="7")

@@ -125,8 +125,11 @@ class Destinations:
             and self._history.has_earlier_records(changes)
         ):
             raise RebuildNeededError(name, "it does not exist")
-        statements = self._additions(name, table, writes)
-        return self._change(name, statements, changes, table) if statements else table
+        if not (statements := self._additions(name, table, writes)):
+            return table
+        table = self._change(name, statements, changes, table)
+        # A new column has the type of its first change, and a later one may have another.
+        return table if table is None or self._history is None else self._follow(table, changes, self._history)
 
     def alter(self, table: Table, change: Change, misfit: MisfitError) -> Table:
         """Return a table after changing the column that a record does not fit, if the options allow that.
