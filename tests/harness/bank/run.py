@@ -165,11 +165,7 @@ class _Run:
             case "broker":
                 node = self._rng.choice(self._source.nodes)
                 self._say(f"kill {number}: {node.data.name}")
-                # After a kill, a single broker of Apache Kafka can lose a transaction's markers.
-                if self._settings.kind == "apache" and self._settings.brokers == 1:
-                    node.stop()
-                else:
-                    node.kill()
+                node.kill()
                 self._backups.note_outage()
                 time.sleep(self._rng.uniform(0.0, 2.0))
                 node.start()
