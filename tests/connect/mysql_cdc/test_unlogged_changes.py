@@ -161,13 +161,14 @@ def test_rows_that_were_logged_before_a_rollback_to_a_savepoint(database: CdcDat
     assert copy.rows() == table(database)
 
 
-def test_a_hidden_table_is_named_and_read_once_it_is_granted(database: CdcDatabase) -> None:
+@pytest.mark.parametrize("is_listed", [True, False])
+def test_a_hidden_table_is_named_and_read_once_it_is_granted(database: CdcDatabase, is_listed: bool) -> None:
     account = f"'{database.name}'@'127.0.0.1'"
     database.sql(TABLE, "INSERT INTO t (id) VALUES (1)", f"CREATE USER {account} IDENTIFIED BY 'secret'")
-    database.sql(f"GRANT REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
+    database.sql(f"GRANT RELOAD, REPLICATION SLAVE, REPLICATION CLIENT ON *.* TO {account}")
     settings = {"database.user": database.name, "database.password": "secret"}
-    source = database.source(settings | {"table.include.list": f"{database.name}.t"})
-    await_status(source, f"cannot read {database.name}.t (GRANT SELECT")
+    source = database.source(settings | ({"table.include.list": f"{database.name}.t"} if is_listed else {}))
+    await_status(source, f"cannot read {database.name}.t (GRANT SELECT" if is_listed else "so tables may be hidden")
     database.sql(f"GRANT SELECT ON t TO {account}")
     assert [record.key for record in source.read(1)] == [{"id": 1}]
 

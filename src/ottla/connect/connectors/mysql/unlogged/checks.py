@@ -72,7 +72,7 @@ def hidden_tables(capture: Capture) -> Iterator[Finding]:
     """Yield what the include lists name and the account cannot read. The catalog does not list it to the account."""
     tables = [TableId(*name.split(".")) for name in _plain_names(capture.included_tables) if "." in name]
     for table in filter(capture.is_captured, tables):
-        if _is_denied(capture, table):
+        if _is_denied(capture, f"SHOW COLUMNS FROM {identifier(*table)}"):
             yield missing_select(capture, table)
     databases = _plain_names(capture.included_databases)
     if capture.included_tables:
@@ -80,8 +80,8 @@ def hidden_tables(capture: Capture) -> Iterator[Finding]:
         visible = {table.namespace for table in (*tables, *capture.server.tables())}
         databases = [database for database in databases if database not in visible]
     for database in databases:
-        # Only an account that may read the whole database is told that a table does not exist.
-        if _is_denied(capture, TableId(database, _ABSENT_TABLE)):
+        # SELECT says that a table does not exist only to an account that may read the whole database.
+        if _is_denied(capture, f"SELECT 1 FROM {identifier(database, _ABSENT_TABLE)}"):  # noqa: S608 - it is quoted
             yield Finding(
                 problem=f"the account may not read all of the database {database}, so tables may be hidden: "
                 "grant that, or name the tables in table.include.list",
@@ -134,9 +134,9 @@ def _plain_names(patterns: Patterns) -> list[str]:
     return [name for name in names if _PLAIN_NAME.fullmatch(name)]
 
 
-def _is_denied(capture: Capture, table: TableId) -> bool:
+def _is_denied(capture: Capture, statement: str) -> bool:
     try:
-        capture.connection.query(f"SHOW COLUMNS FROM {identifier(*table)}")
+        capture.connection.query(statement)
     except RefusedError as error:
         return error.code in ACCESS_DENIED
     return False
