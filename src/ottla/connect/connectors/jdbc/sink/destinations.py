@@ -247,7 +247,7 @@ class Destinations:
         oldest = first.record
         partition = [change.record for change in changes if change.record.topic_partition == oldest.topic_partition]
         is_unwritten = bool(partition) and 0 < partition[0].offset <= oldest.offset
-        has_older_rows = is_unwritten and self._database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1")  # noqa: S608
+        has_older_rows = is_unwritten and has_rows(self._database, table)
         return None if has_older_rows else first.layout
 
     def _match_all(self, table: Table, layout: Layout) -> list[Column | None]:
@@ -469,3 +469,7 @@ def _is_schemaless(layout: Layout) -> bool:
 def _without_padding(value: Any) -> str:
     """Return a string as MySQL returns it from a CHAR column."""
     return str(value).rstrip(" ")
+
+
+def has_rows(database: Database, table: Table) -> bool:
+    return bool(database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1"))  # noqa: S608 - the name is quoted

@@ -27,6 +27,7 @@ from ottla.connect.connectors.databases.model import Database, Table, find_colum
 from ottla.connect.connectors.jdbc.sink.alterations import alteration, apply_alteration, postgres_comment
 from ottla.connect.connectors.jdbc.sink.changes import ChangeReader
 from ottla.connect.connectors.jdbc.sink.column_types import column_type
+from ottla.connect.connectors.jdbc.sink.destinations import has_rows
 from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import is_own, source_family
 from ottla.connect.connectors.jdbc.sink.keyless_rows import create_index, delete_rows, drop_index
@@ -157,7 +158,7 @@ class KeylessTables:
         if stored is not None:
             start = start._replace(row_count=stored.row_count, kept_table=stored.kept_table)
         # Any stored position lets the next snapshot empty the table.
-        if table is not None and stored is None and not is_own(table) and _has_rows(database, table):
+        if table is not None and stored is None and not is_own(table) and has_rows(database, table):
             raise TableError(name, "it has no key, and rows that the sink has not written: empty or rename it")
         if truncates := [index for index, record in enumerate(records) if record.value["op"] == "t"]:
             stored = self._empty(session, name, table, start)
@@ -193,7 +194,7 @@ class KeylessTables:
         stored = self._position(database, name)
         if stored is None or (stored.topic, stored.origin) == (start.topic, start.origin):
             return stored
-        if table is not None and _has_rows(database, table):
+        if table is not None and has_rows(database, table):
             raise TableError(
                 name,
                 f"it has no key, so it can copy only one table, and has the rows of {stored.origin} "
@@ -261,7 +262,7 @@ class KeylessTables:
                 or not differ(previous, family_of(field.type))
             ):
                 continue
-            if _has_rows(database, table):
+            if has_rows(database, table):
                 return False
             drop_index(database, table)
             new_type = column_type(field.type, database.dialect, is_key=False)
@@ -329,7 +330,3 @@ def _keep_foreign_rows(session: Session, table: Table, position: _Position) -> _
 def _has_key(session: Session, name: str) -> bool:
     parts = session.destinations.parts(name)
     return bool(session.database.columns(*parts) and session.database.constraints(*parts).unique_keys)
-
-
-def _has_rows(database: Database, table: Table) -> bool:
-    return bool(database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1"))

@@ -14,6 +14,7 @@ from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding.positions import Position, is_from_another_log, may_differ
 from ottla.connect.connectors.changes.rebuilding.routes import Routes
 from ottla.connect.connectors.databases.model import Database, Table
+from ottla.connect.connectors.jdbc.sink.destinations import has_rows
 from ottla.connect.connectors.jdbc.sink.errors import about_table
 from ottla.connect.connectors.jdbc.sink.evolution import is_own, key_columns
 from ottla.connect.connectors.jdbc.sink.rebuilding.requests import digest
@@ -86,7 +87,7 @@ class Positions:
             table = _keyed_table(session, name)
             if table is not None and self._may_rebuild and is_own(table):
                 replaced[name] = topics
-            elif table is not None and _has_rows(session.database, table):
+            elif table is not None and _may_have_rows(session.database, table):
                 differing[name] = topics
             else:
                 remove_positions(session.database, name)
@@ -175,8 +176,8 @@ def _keyed_table(session: Session, name: str) -> Table | None:
     return table if table is not None and key_columns(table) else None
 
 
-def _has_rows(database: Database, table: Table) -> bool:
+def _may_have_rows(database: Database, table: Table) -> bool:
     """Return True also if the sink may not read the table."""
     with suppress(TableError), about_table(database, table.name):
-        return bool(database.execute(f"SELECT 1 FROM {table.sql} LIMIT 1"))
+        return has_rows(database, table)
     return True
