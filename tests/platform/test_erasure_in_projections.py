@@ -109,6 +109,7 @@ def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> Non
         ottla("topic", "delete", "latest", "counts", "kinds", "--yes")
         rmtree(root / "state")
         add_sink(urls["connect"], "report", "BY_KIND", tmp_path)
+        add_sink(urls["connect"], "selection", "", tmp_path, topics_regex="BY_[A-Z]+")
         ask(f"{urls['sql']}/ksql", {"ksql": f"RECOMPUTE {BY_KIND}"})
         ask(f"{urls['sql']}/ksql", {"ksql": "DROP TABLE totals DELETE TOPIC;"})
         ask(f"{urls['sql']}/ksql", {"ksql": "SET 'auto.offset.reset'='earliest';" + QUERIES.splitlines()[3]})
@@ -116,7 +117,9 @@ def test_a_result_forgets_the_key_or_says_that_it_has_not(tmp_path: Path) -> Non
         wait_until(replaced_queries, seconds=SECONDS, what="the switch")
         ask(f"{urls['sql']}/ksql", {"ksql": f"TERMINATE {replaced_queries()[0]};"})
         wait_until(old_readers, seconds=SECONDS, what="the warning of the sink")
-        assert "BY_KIND, which these groups still read: connect-report; move them to BY_KIND_v2" in old_readers()[0]
+        readers = "connect-report, connect-selection"
+        assert f"BY_KIND, which these groups still read: {readers}; move them to BY_KIND_v2" in old_readers()[0]
+        ottla("connect", "delete", "selection", "--url", urls["connect"], "--yes")
         config = ask(f"{urls['connect']}/connectors/report/config") | {"topics": "BY_KIND_v2"}
         ask(f"{urls['connect']}/connectors/report/config", config, method="PUT")
         wait_until(lambda: not old_readers(), seconds=SECONDS, what="the end of that warning")

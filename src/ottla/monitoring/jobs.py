@@ -4,12 +4,14 @@ A service or an observer states facts, and ``job_rules`` judges them. The metric
 facts.
 """
 
+import re
 from collections.abc import Iterable
 from math import inf
 from typing import Final, Literal, Self
 
 from msgspec import Struct
 
+from ottla.model.internal_topics import is_selected_by
 from ottla.runtime.metrics import Exposition
 
 STALL_SECONDS: Final = 60.0
@@ -102,7 +104,14 @@ class RunningSink(Struct, frozen=True, kw_only=True):
 
     group: str
     topics: tuple[str, ...]
-    """Those that it names. With a pattern there are none."""
+    pattern: str = ""
+    """Its ``topics.regex``, if it names no topics."""
+
+    def reads(self, topic: str) -> bool:
+        try:
+            return topic in self.topics or is_selected_by(self.pattern, topic)
+        except re.error:  # Java's workers accept other patterns. Here the sink's tasks fail.
+            return False
 
 
 class ServiceReport(Struct, frozen=True, kw_only=True):

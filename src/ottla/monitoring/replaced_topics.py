@@ -31,7 +31,7 @@ async def judge_replaced_topics(
         return [not_checked(QUERIES.check, reason, "check the brokers, and the user's permissions.")]
     read = {name: topics_of_members(group) for name, group in described.items() if not isinstance(group, KafkaError)}
     for sink in sinks:
-        read.setdefault(sink.group, set()).update(sink.topics)
+        read.setdefault(sink.group, set()).update(filter(sink.reads, successors))
     return [
         warning(
             QUERIES.check,

@@ -186,6 +186,12 @@ def test_a_sink_counts_as_running_unless_connect_says_otherwise() -> None:
     assert ClusterGroups({}, {}, sinks=None).readers("orders", former) == ["connect-by-pattern", "connect-stopped"]
 
 
+def test_a_sink_reads_a_topic_that_its_pattern_selects_although_it_has_no_offsets() -> None:
+    patterns = {"all": ".*", "prefix": "order", "invalid": "("}
+    sinks = [RunningSink(group=group, topics=(), pattern=pattern) for group, pattern in patterns.items()]
+    assert ClusterGroups({}, {}, sinks=sinks).readers("orders", []) == ["all"]
+
+
 async def test_a_group_that_cannot_be_described_is_named_unless_it_is_gone() -> None:
     errors = {"billing": ErrorCode.COORDINATOR_NOT_AVAILABLE, "deleted": ErrorCode.GROUP_ID_NOT_FOUND}
     admin = AsyncMock()

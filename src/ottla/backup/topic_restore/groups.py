@@ -53,7 +53,7 @@ class ClusterGroups(NamedTuple):
     def readers(self, topic: str, former: Collection[str]) -> list[str]:
         """Return the running groups that read a topic, or that did: a deleted topic is in no assignment."""
         current = {name for name, group in self.described.items() if topic in topics_of_members(group)}
-        current.update(sink.group for sink in self.sinks or () if topic in sink.topics)
+        current.update(sink.group for sink in self.sinks or () if sink.reads(topic))
         return sorted(filter(self._is_running, {*current, *former}))
 
     def share_groups(self, plan: Plan) -> set[str]:

@@ -6,7 +6,7 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from ottla.connect.api.connector_settings import TOPICS
+from ottla.connect.api.connector_settings import TOPICS, TOPICS_REGEX
 from ottla.connect.config.connector_config import kind_of
 from ottla.connect.rest.herder import Herder
 from ottla.connect.runtime.status_store import TaskHealth
@@ -42,6 +42,7 @@ class TaskHealthView:
             RunningSink(
                 group=config.get("consumer.override.group.id") or sink_group(name, {}),
                 topics=tuple(parse_list(config.get(TOPICS.name, ""))),
+                pattern=config.get(TOPICS_REGEX.name, "").strip(),
             )
             for name, config in configs.connectors.items()
             if name in visible and configs.target(name) == "STARTED" and kind_of(config) == "sink"
