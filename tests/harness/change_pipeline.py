@@ -101,6 +101,13 @@ class Pipeline:
         value = {"schema": schema, "payload": {"after": row, "source": origin, "op": "u", "ts_ms": 1}}
         self._append(table, {name: row[name] for name in names}, json.dumps(value).encode())
 
+    def write_result(self, **row: Any) -> None:
+        """Write a plain row, as a query does."""
+        key = {"schema": SCHEMAS[int], "payload": row["id"]}
+        value = {"schema": _struct(row, "Row"), "payload": row}
+        encoded = (json.dumps(part).encode() for part in (value, key))
+        self.topics.append(ProducerRecord("shop.t", *encoded, timestamp_ms=next(self._timestamps)))
+
     def delete(self, table: str = "t", **key: Any) -> None:
         """Write only the tombstone, which is what compaction leaves of a delete."""
         self._append(table, key, None)
@@ -196,6 +203,19 @@ def lose_a_delete_in_a_restore(copy: Pipeline, *, keeps_ids: bool = False) -> No
         for task in copy.tasks:
             task.restart()
     copy.run()
+
+
+def keep_a_later_result_in_a_restore(copy: Pipeline) -> None:
+    """Have the copy of a query's table keep the row 9, and the status say so. The topic has the rows 1, 2 and 3."""
+    copy.write_result(id=1)
+    with copy.undone_by_restore():
+        copy.write_result(id=9)
+        copy.settle()
+    for key in (2, 3):
+        copy.write_result(id=key)
+        copy.run()
+        assert "t may differ from its source, because its topic was restored" in copy.status, copy.status
+        copy.tasks[0].restart()
 
 
 def resume_late(copy: Pipeline) -> None:

@@ -147,6 +147,11 @@ class _TaskTester(ABC):
         return self._policy.dead_letters
 
     @property
+    def dropped(self) -> dict[str, int]:
+        """The number of records that were not delivered, by reason."""
+        return self._policy.dropped()
+
+    @property
     def waiting(self) -> str | None:
         """What the task says that it is waiting for."""
         return self._context.reason

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from harness import rebuild_cases
-from harness.change_pipeline import Pipeline, rename_key, resume_late
+from harness.change_pipeline import Pipeline, keep_a_later_result_in_a_restore, rename_key, resume_late
 from harness.opensearch import OpenSearch, opensearch_server, prefix
 from ottla.connect.api import DataType, Default, SinkRecord, array_of, map_of, struct_of
 from ottla.connect.connectors.elasticsearch import copies, incomplete, task
@@ -35,6 +35,8 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
     """One test, so that parallel runs start one server."""
     schemas_become_mappings(server)
     a_replay_changes_nothing(server)
+    a_restore_is_named_until_a_remedy_is_applied(server)
+    a_record_behind_another_partitions_version_counts_as_dropped(server)
     upserts_merge(server)
     semantic_types_follow_the_index(server)
     change_events_are_applied(server)
@@ -118,6 +120,37 @@ def a_replay_changes_nothing(server: OpenSearch) -> None:
         with sink(server, {"behavior.on.null.values": "delete"}) as tester:
             tester.put(replayed)
         assert server.documents("users") == {"1": {"n": 3}}
+
+
+def a_restore_is_named_until_a_remedy_is_applied(server: OpenSearch) -> None:
+    store = Indexes(server)
+    for refills in (True, False):
+        with Pipeline(store.settings) as copy:
+            keep_a_later_result_in_a_restore(copy)
+            if refills:
+                store.drop("t")
+                copy.tasks[0].offsets.clear()
+            else:
+                server.call("PUT", "/shop.t/_mapping", {"_meta": {}})
+            copy.tasks[0].restart()
+            copy.write_result(id=4)
+            copy.settle()
+        assert sorted(row["id"] for row in store.rows("t")) == ([1, 2, 3, 4] if refills else [1, 2, 3, 4, 9])
+        store.drop("t")
+
+
+def a_record_behind_another_partitions_version_counts_as_dropped(server: OpenSearch) -> None:
+    changes = records("moved", (1, {"n": 1}), (1, {"n": 2}))
+    for _ in range(2):
+        with sink(server, {}) as tester:
+            tester.put(changes)
+            assert not tester.dropped
+            tester.send("moved", {"n": 3}, key=1, partition=1)
+            assert tester.dropped == {"version conflict": 1}
+            assert "index moved has ignored records" in (tester.waiting or "")
+    with sink(server, {"write.method": "upsert"}) as tester:
+        tester.send("moved", {"n": 3}, key=1, partition=1)
+    assert server.documents("moved") == {"1": {"n": 3}}
 
 
 def upserts_merge(server: OpenSearch) -> None:

@@ -12,7 +12,15 @@ import pyarrow as pa
 from pyiceberg.schema import Schema
 from pyiceberg.types import BooleanType, IntegerType, NestedField, StringType
 
-from harness.change_pipeline import Pipeline, Time, Timestamp, lose_a_delete_in_a_restore, rename_key, resume_late
+from harness.change_pipeline import (
+    Pipeline,
+    Time,
+    Timestamp,
+    keep_a_later_result_in_a_restore,
+    lose_a_delete_in_a_restore,
+    rename_key,
+    resume_late,
+)
 from harness.iceberg_lake import Lake
 from harness.rebuild_cases import CASES, Store, remove_time_limits, values
 from ottla.client import ErrorCode, KafkaError
@@ -87,6 +95,19 @@ def test_a_users_table_is_named_after_a_restore(store: Store, lake: Lake) -> Non
         copy.tasks[0].restart()
         copy.settle()
     assert values(store, "id") == [(1,), (2,)]
+
+
+@pytest.mark.parametrize("refills", [True, False])
+def test_the_copy_of_a_querys_table_is_named_after_a_restore(lake: Lake, refills: bool) -> None:
+    upserting = {"iceberg.tables.upsert-mode-enabled": "true", "iceberg.tables.default-id-columns": "id"}
+    with Pipeline(lake.config(upserting)) as copy:
+        keep_a_later_result_in_a_restore(copy)
+        if refills:
+            lake.table("db.t").delete()
+        copy.tasks[0].offsets.clear()
+        copy.tasks[0].restart({} if refills else {"name": "another"})
+        copy.settle()
+    assert sorted(row["id"] for row in lake.rows("db.t")) == ([1, 2, 3] if refills else [1, 2, 3, 9])
 
 
 def test_an_offline_partition_does_not_keep_the_sink_from_starting(

@@ -442,7 +442,7 @@ def test_a_user_may_keep_a_table_that_differs_after_a_restore(db: Db) -> None:
     with Pipeline(settings) as copy:
         keep_a_later_row_in_a_restore(copy, db)
         copy.run()
-        assert f"to keep it as it is, delete its rows in {positions.TABLE}" in copy.status
+        assert f"to keep the copy as it is, delete its rows in {positions.TABLE}" in copy.status
         db.run(f"DELETE FROM {positions.TABLE} WHERE table_name = 't'")
         copy.settle()
         with copy.undone_by_restore():

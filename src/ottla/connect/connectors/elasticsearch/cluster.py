@@ -20,6 +20,7 @@ _MISCONFIGURED: Final = re.compile(r"no write index|op_type of create|pipeline w
 """The server reports these as illegal arguments too, but they would fail every document."""
 _IDS_PER_PAGE: Final = 5000
 _REJECTED_FIELD: Final = re.compile(r"failed to parse field \[(.+?)\] of type \[")
+_STORED_VERSION: Final = re.compile(r"current version \[(\d+)\] is higher or equal")
 
 
 class UnavailableError(ConnectionError):
@@ -61,6 +62,12 @@ class Item(Struct, frozen=True, gc=False):
         """The field whose mapping does not take the document's value, if that is the error."""
         found = self.error and _REJECTED_FIELD.search(self.error.reason or "")
         return found[1] if found else None
+
+    @property
+    def stored_version(self) -> int | None:
+        """The document's version, if the error is that the action's is not higher."""
+        found = self.error and _STORED_VERSION.search(self.error.reason or "")
+        return int(found[1]) if found else None
 
 
 class _BulkResponse(Struct):

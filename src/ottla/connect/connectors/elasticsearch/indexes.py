@@ -13,6 +13,7 @@ from ottla.connect.api import DataType
 from ottla.connect.connectors.elasticsearch.actions import Action, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, RequestError
 from ottla.connect.connectors.elasticsearch.mappings import index_mapping
+from ottla.connect.connectors.elasticsearch.replaced_topics import ReplacedTopics
 from ottla.connect.connectors.elasticsearch.semantic_fields import semantic_fields
 from ottla.formats.types.debezium import logical_type
 
@@ -26,13 +27,14 @@ RELAXED: Final = {"ottla": "too narrow"}
 class Indexes:
     """The destinations of one task. Methods raise ``UnavailableError`` and ``RequestError``."""
 
-    def __init__(self, cluster: Cluster, layout: Layout, *, compact_maps: bool) -> None:
+    def __init__(self, cluster: Cluster, layout: Layout, replaced: ReplacedTopics, *, compact_maps: bool) -> None:
         self.narrow_fields: dict[tuple[str, str], str] = {}
         """For the status, by index and field."""
         self.with_whole_events: set[str] = set()
         """The indexes whose documents are envelopes, as all were in earlier releases. They must not get rows too."""
         self._cluster = cluster
         self._layout = layout
+        self._replaced = replaced
         self._compact_maps = compact_maps
         self._prepared: set[tuple[str, bool]] = set()
         """Indexes that exist, and whether that was checked for a record with a schema."""
@@ -50,8 +52,9 @@ class Indexes:
             return {}
         mapping = self._cluster.mapping(index)
         if mapping is None:
-            self._create(index)
+            self._create(action)
             mapping = self._cluster.mapping(index) or {}
+        self._replaced.check(index, mapping)
         if not mapping.keys() - {"_meta"} and schema is not None and schema.kind == "struct":
             self._cluster.put_mapping(index, {"properties": self.fields(schema, is_captured=action.is_captured)})
         fields: dict[str, Any] = mapping.get("properties", {})
@@ -74,6 +77,10 @@ class Indexes:
         self._prepared -= {(index, True), (index, False)}
         self._relaxed = {field for field in self._relaxed if field[0] != index}
         self._logical_fields.cache_clear()
+
+    def prepare_again(self) -> None:
+        """Have the next action of each destination check it, because a topic may have been created again."""
+        self._prepared.clear()
 
     def fitted(self, action: Action) -> Action:
         """Map the new fields of an action, and return it with its values in the form that the index has."""
@@ -98,11 +105,13 @@ class Indexes:
         self._name_narrow_field(index, name, field)
         return True
 
-    def _create(self, index: str) -> None:
+    def _create(self, action: Action) -> None:
+        index = action.index
         if self._layout.is_external:
             raise RequestError(f"{index} does not exist, and external.resource.usage forbids creating it")
         if self._layout.data_streams is None:
-            self._cluster.create_index(index)
+            mapping = {} if action.id is None else self._replaced.mapping_for(action.record)
+            self._cluster.create_index(index, {"mappings": mapping} if mapping else None)
         else:
             self._cluster.create_data_stream(index, self._layout.data_streams)
 

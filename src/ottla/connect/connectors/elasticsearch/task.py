@@ -27,11 +27,13 @@ from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.elasticsearch import settings
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
+from ottla.connect.connectors.elasticsearch.conflicts import describe_loss, lost_actions
 from ottla.connect.connectors.elasticsearch.copies import Copies
 from ottla.connect.connectors.elasticsearch.incomplete import MARKER, IncompleteDocuments
 from ottla.connect.connectors.elasticsearch.indexes import Indexes
 from ottla.connect.connectors.elasticsearch.ownership import state_in
 from ottla.connect.connectors.elasticsearch.rebuilding import IndexTarget, Tools
+from ottla.connect.connectors.elasticsearch.replaced_topics import ReplacedTopics
 from ottla.connect.connectors.http_sinks.resumable import ResumableTask
 from ottla.model.backoff import backoff_delay
 from ottla.runtime.logging import get_logger
@@ -55,7 +57,10 @@ class BulkTask(ResumableTask[Action]):
         self._config = config
         self._cluster = cluster
         self._actions = Actions(config, layout, context.partition_counts)
-        new_indexes = partial(Indexes, cluster, layout, compact_maps=config[settings.COMPACT_MAP_ENTRIES])
+        self._replaced = ReplacedTopics(context)
+        new_indexes = partial(
+            Indexes, cluster, layout, self._replaced, compact_maps=config[settings.COMPACT_MAP_ENTRIES]
+        )
         self._indexes = new_indexes()
         self._tools = Tools(
             context=context,
@@ -74,6 +79,8 @@ class BulkTask(ResumableTask[Action]):
         can_replay = config[settings.BEHAVIOR_ON_VERSION_CONFLICT] in ("ignore", "warn")
         self._incomplete = IncompleteDocuments(cluster, can_replay=can_replay)
         self._can_replay = can_replay
+        self._losses: dict[str, str] = {}
+        """For the status, by index."""
         self._other_retries = 0
         """Of the requests for held indexes. Unlike ``retries``, they continue no put."""
 
@@ -82,6 +89,7 @@ class BulkTask(ResumableTask[Action]):
         self._keyless.release(offsets)
         self._held.assigned(offsets)
         self._copies.forget()
+        self._indexes.prepare_again()
         return offsets
 
     def missed(self, partition: TopicPartition, offsets: range) -> None:
@@ -140,6 +148,7 @@ class BulkTask(ResumableTask[Action]):
         self._incomplete.check()
         notices = self._incomplete.notices
         lines = [*notices.lines, *self._indexes.narrow_fields.values(), *self._actions.unapplied.values()]
+        lines += [*self._replaced.lines.values(), *self._losses.values()]
         status = "; ".join(self._held.lines + lines + self._keyless.lines)
         self.context.waiting(status or None, kind="stalled" if self._held.is_stalled else "warning")
         return self._keyless.committable(notices.committable(self._held.committable(offsets)))
@@ -247,6 +256,7 @@ class BulkTask(ResumableTask[Action]):
         delayed: set[tuple[str, str | None]] = set()
         cause, conflicts = "", 0
         relaxed = self._relax_fields(batch, items)
+        self._count_lost(batch, items)
         for action, item in zip(batch, items, strict=True):
             self.pending.popleft()
             outcome = item.outcome
@@ -282,6 +292,15 @@ class BulkTask(ResumableTask[Action]):
                 self.retries = 0
                 self._other_retries = 0
             raise UnavailableError(cause)
+
+    def _count_lost(self, batch: list[Action], items: list[Item]) -> None:
+        """Count the ignored conflicts that are not from a replay."""
+        ignores = self._config[settings.BEHAVIOR_ON_VERSION_CONFLICT] == "ignore"
+        if not ignores or self._config[settings.EXTERNAL_VERSION_HEADER]:
+            return
+        for action in lost_actions(batch, items, self.context.input.extent):
+            self._losses[action.index] = describe_loss(action.index)
+            self.drop(action.record, ValueError(self._losses[action.index]), "version conflict")
 
     def _holds_index(self, action: Action) -> bool:
         """Return True if a rejected document stops its index, instead of being skipped or failing the task."""

@@ -122,12 +122,12 @@ class TableWriter:
         self._stored = stored_offsets(table.metadata, self._task.connector, self._options.branch)
         self._ids_are_keys = ID_IS_NOT_KEY not in table.properties
         is_own = self._destination.is_own
-        is_copy = is_own or (self._options.replaces_rows and change.is_captured)
+        is_copy = is_own or self._options.replaces_rows
         if is_copy and self._task.is_from_another_log(self._name, positions_in(self._stored)):
             if is_own:
                 self._destination.close()
                 raise RebuildNeededError(self._name, positions.REASON)
-            self._task.warn(positions.may_differ(self._name))
+            self._task.warn(positions.may_differ(self._name, keep="replace the connector by one with another name"))
         self._firsts = first_offsets(table.metadata, self._task.connector, self._options.branch)
         self._task.show_incomplete(self._name, incomplete_rows(table, self._task.connector, self._options.branch))
         return True
@@ -154,7 +154,7 @@ class TableWriter:
         if adds_a_row and offset < self._firsts.get(partition, 0):
             self._task.warn(
                 f"{self._name} lacks records that are skipped, because it got later ones after it was created or "
-                f"emptied: to write them, {positions.REFILL_REMEDY}"
+                "emptied: to write them, stop the connector, empty or drop the table, and reset the offsets"
             )
 
     def _truncate(self, partition: str) -> None:

@@ -12,7 +12,6 @@ from msgspec import Struct
 from ottla.connect.api.output import TopicExtent
 
 REASON: Final = "its topic was restored or created again"
-REFILL_REMEDY: Final = "stop the connector, empty or drop the table, and reset the offsets"
 
 
 class Position(Struct, frozen=True):
@@ -36,6 +35,9 @@ def is_from_another_log(positions: Iterable[Position], extent_of: Callable[[str]
     return False
 
 
-def may_differ(table: str) -> str:
-    """Return the warning about a copy from another log that the sink may not rebuild."""
-    return f"{table} may differ from its source, because {REASON}: {REFILL_REMEDY}"
+def may_differ(copy: str, *, keep: str, refill: str = "empty or drop the table") -> str:
+    """Return the warning about a copy from another log that the sink may not rebuild, with both ways to end it."""
+    return (
+        f"{copy} may differ from its source, because {REASON}: if the topic has all rows, stop the connector, "
+        f"reset its offsets, and {refill}; to keep the copy as it is, {keep}"
+    )

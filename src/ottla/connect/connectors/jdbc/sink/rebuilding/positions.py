@@ -57,8 +57,7 @@ class Positions:
     @property
     def lines(self) -> list[str]:
         """The lines for the task's status."""
-        keep = f"to keep it as it is, delete its rows in {TABLE}"
-        return [f"table {may_differ(table)}; {keep}" for table in self._differing]
+        return [may_differ(f"table {table}", keep=f"delete its rows in {TABLE}") for table in self._differing]
 
     def assigned(self, partitions: Collection[TopicPartition]) -> None:
         """Take on partitions, also those whose topic was created again."""
