@@ -19,6 +19,8 @@ from harness.shop.application import Shop
 from harness.shop.cleanup import KEPT
 
 MIB = 2**20
+RESERVE = ".ottla_reserve"
+"""Its fixed size would hide the growth of the other files."""
 SAMPLE_SECONDS = 10.0
 MEMORY_GROWTH_MAX = 0.1
 LEAK_BYTES_PER_MINUTE = MIB
@@ -59,11 +61,11 @@ def take_samples(shop: Shop) -> dict[str, Sample]:
                 anonymous[f"{_module_of(pid)} {pid}"] = anonymous_bytes(pid)
         kept_bytes = _disk_bytes(shop.backup_location) if program is shop.backup else 0
         cleaned_bytes = 0
-        for partition in directories[program.name].glob("*/") if program.name in directories else ():
-            if partition.name.startswith(KEPT):
-                kept_bytes += _disk_bytes(partition)
-            else:
-                cleaned_bytes += _disk_bytes(partition)
+        for entry in directories[program.name].iterdir() if program.name in directories else ():
+            if entry.name.startswith(KEPT):
+                kept_bytes += _disk_bytes(entry)
+            elif entry.name != RESERVE:
+                cleaned_bytes += _disk_bytes(entry)
         samples[program.name] = Sample(resident_bytes, descriptors, kept_bytes, cleaned_bytes, anonymous)
     return samples
 
@@ -125,8 +127,8 @@ def _module_of(pid: int) -> str:
 
 def _disk_bytes(root: Path) -> int:
     total = 0
-    for directory, _, names in os.walk(root):
-        for name in names:
-            with suppress(FileNotFoundError):
-                total += os.stat(os.path.join(directory, name)).st_blocks * 512
+    files = [Path(directory, name) for directory, _, names in os.walk(root) for name in names]
+    for file in [root] if root.is_file() else files:
+        with suppress(FileNotFoundError):
+            total += file.stat().st_blocks * 512
     return total
