@@ -36,7 +36,8 @@ async def judge_replaced_topics(
         warning(
             QUERIES.check,
             f"a recomputation has replaced the topic {old}, which these groups still read: {shown_names(readers)}",
-            f"move them to {new}. It has all rows from the beginning, so give a sink an empty target.",
+            f"move them to {new}. It has all rows from the beginning, so give a sink an empty target. "
+            f"A pattern must no longer match {old}.",
         )
         for old, new in sorted(successors.items())
         if (readers := sorted(name for name, topics in read.items() if old in topics))

@@ -132,7 +132,7 @@ def a_restore_is_named_until_a_remedy_is_applied(server: OpenSearch) -> None:
                 copy.tasks[0].offsets.clear()
             else:
                 server.call("PUT", "/shop.t/_mapping", {"_meta": {}})
-            copy.tasks[0].restart()
+            copy.tasks[0].restart({} if refills else {"write.method": "upsert"})
             copy.write_result(id=4)
             copy.settle()
         assert sorted(row["id"] for row in store.rows("t")) == ([1, 2, 3, 4] if refills else [1, 2, 3, 4, 9])

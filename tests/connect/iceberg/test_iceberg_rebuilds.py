@@ -24,6 +24,9 @@ from harness.change_pipeline import (
 from harness.iceberg_lake import Lake
 from harness.rebuild_cases import CASES, Store, remove_time_limits, values
 from ottla.client import ErrorCode, KafkaError
+from ottla.connect.tasks.input import TaskInput
+
+UPSERTING = {"iceberg.tables.upsert-mode-enabled": "true", "iceberg.tables.default-id-columns": "id"}
 
 
 class Tables:
@@ -99,13 +102,13 @@ def test_a_users_table_is_named_after_a_restore(store: Store, lake: Lake) -> Non
 
 @pytest.mark.parametrize("refills", [True, False])
 def test_the_copy_of_a_querys_table_is_named_after_a_restore(lake: Lake, refills: bool) -> None:
-    upserting = {"iceberg.tables.upsert-mode-enabled": "true", "iceberg.tables.default-id-columns": "id"}
-    with Pipeline(lake.config(upserting)) as copy:
+    with Pipeline(lake.config(UPSERTING)) as copy:
         keep_a_later_result_in_a_restore(copy)
         if refills:
             lake.table("db.t").delete()
-        copy.tasks[0].offsets.clear()
+            copy.tasks[0].offsets.clear()
         copy.tasks[0].restart({} if refills else {"name": "another"})
+        copy.write_result(id=3)
         copy.settle()
     assert sorted(row["id"] for row in lake.rows("db.t")) == ([1, 2, 3] if refills else [1, 2, 3, 9])
 
@@ -119,6 +122,17 @@ def test_an_offline_partition_does_not_keep_the_sink_from_starting(
         monkeypatch.setattr(copy.topics, "extent", Mock(side_effect=KafkaError(ErrorCode.LEADER_NOT_AVAILABLE)))
         copy.run()
     assert values(store, "id") == [(1,)]
+
+
+def test_an_offline_partition_does_not_hold_up_a_querys_table(lake: Lake, monkeypatch: pytest.MonkeyPatch) -> None:
+    with Pipeline(lake.config(UPSERTING)) as copy:
+        copy.write_result(id=1)
+        copy.settle()
+        monkeypatch.setattr(TaskInput, "extent", Mock(side_effect=KafkaError(ErrorCode.LEADER_NOT_AVAILABLE)))
+        copy.tasks[0].restart()
+        copy.write_result(id=2)
+        copy.settle()
+    assert sorted(row["id"] for row in lake.rows("db.t")) == [1, 2]
 
 
 def test_a_users_numeric_column_takes_no_text_that_it_would_change(store: Store, lake: Lake) -> None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
@@ -19,6 +20,7 @@ from harness.change_pipeline import (
     resume_late,
 )
 from harness.jdbc_databases import CONFLUENT_SINK, DEBEZIUM_SINK, TOLERANT, Db, dead_letters
+from ottla.client import ErrorCode, KafkaError
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import plan, rebuild
 from ottla.connect.connectors.jdbc.sink import task as task_module
@@ -26,6 +28,7 @@ from ottla.connect.connectors.jdbc.sink.rebuilding import positions
 from ottla.connect.connectors.jdbc.sink.session import Session
 from ottla.connect.connectors.jdbc.sink.task import JdbcSinkTask
 from ottla.connect.tasks.contexts import owner_of
+from ottla.connect.tasks.input import TaskInput
 from ottla.connect.testing import SinkTester
 
 SETTINGS = {
@@ -420,6 +423,18 @@ def test_a_users_table_is_named_after_a_restore_until_it_is_filled_again(db: Db,
         db.run(remedy)
         copy.tasks[0].offsets.clear()
         copy.tasks[0].restart()
+        copy.settle()
+    assert db.rows() == [(1, 0), (2, 0)]
+
+
+def test_an_offline_partition_does_not_hold_up_a_users_table(db: Db, monkeypatch: pytest.MonkeyPatch) -> None:
+    db.run("CREATE TABLE t (id INT PRIMARY KEY, n INT)")
+    with pipeline(db) as copy:
+        copy.write(id=1, n=0)
+        copy.settle()
+        monkeypatch.setattr(TaskInput, "extent", Mock(side_effect=KafkaError(ErrorCode.LEADER_NOT_AVAILABLE)))
+        copy.tasks[0].restart()
+        copy.write(id=2, n=0)
         copy.settle()
     assert db.rows() == [(1, 0), (2, 0)]
 

@@ -11,6 +11,10 @@ from ottla.connect.api import SinkContext, SinkRecord
 from ottla.connect.connectors.changes.rebuilding.positions import may_differ
 
 _META: Final = "ottla_topic_ids"
+_KEEP: Final = (
+    f"write to a new index, or if keys are the IDs, remove _meta.{_META} from its mapping, set write.method=upsert, "
+    "and restart the tasks"
+)
 
 
 class ReplacedTopics:
@@ -33,5 +37,4 @@ class ReplacedTopics:
         for topic, topic_id in (mapping.get("_meta", {}).get(_META) or {}).items():
             # The connector may have lost the right to describe a topic that it no longer reads.
             if topic in self._context.partition_counts and self._context.input.topic_id(topic) not in (None, topic_id):
-                keep = f"remove _meta.{_META} from its mapping and restart the tasks"
-                self.lines[index] = may_differ(f"index {index}", refill="delete the index", keep=keep)
+                self.lines[index] = may_differ(f"index {index}", refill="delete the index", keep=_KEEP)

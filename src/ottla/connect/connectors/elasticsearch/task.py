@@ -27,7 +27,7 @@ from ottla.connect.connectors.changes.unchanged import PLACEHOLDER
 from ottla.connect.connectors.elasticsearch import settings
 from ottla.connect.connectors.elasticsearch.actions import Action, Actions, Layout
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, Item, RequestError, UnavailableError
-from ottla.connect.connectors.elasticsearch.conflicts import describe_loss, lost_actions
+from ottla.connect.connectors.elasticsearch.conflicts import Conflicts, describe_loss
 from ottla.connect.connectors.elasticsearch.copies import Copies
 from ottla.connect.connectors.elasticsearch.incomplete import MARKER, IncompleteDocuments
 from ottla.connect.connectors.elasticsearch.indexes import Indexes
@@ -79,6 +79,7 @@ class BulkTask(ResumableTask[Action]):
         can_replay = config[settings.BEHAVIOR_ON_VERSION_CONFLICT] in ("ignore", "warn")
         self._incomplete = IncompleteDocuments(cluster, can_replay=can_replay)
         self._can_replay = can_replay
+        self._conflicts = Conflicts(context)
         self._losses: dict[str, str] = {}
         """For the status, by index."""
         self._other_retries = 0
@@ -90,6 +91,7 @@ class BulkTask(ResumableTask[Action]):
         self._held.assigned(offsets)
         self._copies.forget()
         self._indexes.prepare_again()
+        self._conflicts = Conflicts(self.context)
         return offsets
 
     def missed(self, partition: TopicPartition, offsets: range) -> None:
@@ -298,7 +300,7 @@ class BulkTask(ResumableTask[Action]):
         ignores = self._config[settings.BEHAVIOR_ON_VERSION_CONFLICT] == "ignore"
         if not ignores or self._config[settings.EXTERNAL_VERSION_HEADER]:
             return
-        for action in lost_actions(batch, items, self.context.input.extent):
+        for action in self._conflicts.unexplained(batch, items):
             self._losses[action.index] = describe_loss(action.index)
             self.drop(action.record, ValueError(self._losses[action.index]), "version conflict")
 

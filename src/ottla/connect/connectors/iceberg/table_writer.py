@@ -54,8 +54,8 @@ class TaskResources(Struct, frozen=True, kw_only=True):
     """Returns True if several topics fill a table."""
     has_earlier_records: Callable[[str, SinkRecord], bool]
     """Returns True if a table that begins with a record may lack rows."""
-    is_from_another_log: Callable[[str, Iterable[positions.Position]], bool]
-    """Returns True if the topics from which a table was written have been replaced."""
+    is_from_another_log: Callable[[str, Iterable[positions.Position], bool], bool]
+    """Returns True if the topics from which a table was written have been replaced. See ``HeldTables``."""
 
 
 class TableWriter:
@@ -123,11 +123,12 @@ class TableWriter:
         self._ids_are_keys = ID_IS_NOT_KEY not in table.properties
         is_own = self._destination.is_own
         is_copy = is_own or self._options.replaces_rows
-        if is_copy and self._task.is_from_another_log(self._name, positions_in(self._stored)):
+        if is_copy and self._task.is_from_another_log(self._name, positions_in(self._stored), is_own):
             if is_own:
                 self._destination.close()
                 raise RebuildNeededError(self._name, positions.REASON)
-            self._task.warn(positions.may_differ(self._name, keep="replace the connector by one with another name"))
+            keep = "replace the connector by one with another name that starts at this one's offsets"
+            self._task.warn(positions.may_differ(self._name, keep=keep))
         self._firsts = first_offsets(table.metadata, self._task.connector, self._options.branch)
         self._task.show_incomplete(self._name, incomplete_rows(table, self._task.connector, self._options.branch))
         return True

@@ -159,13 +159,13 @@ class HeldTables:
         # A topic that is spread over tables, such as one for each day, has earlier records for each new one.
         return self._is_catching_up or set(self.routes.tables_of(topic)) <= {table}
 
-    def is_from_another_log(self, table: str, positions: Iterable[Position]) -> bool:
+    def is_from_another_log(self, table: str, positions: Iterable[Position], is_rebuildable: bool = True) -> bool:
         """Return True if the topics from which a table was written up to these positions have been replaced."""
         if table in self._from_this_log:
             return False
         # The connector may have lost the right to describe a topic that it no longer reads.
-        subscribed = (position for position in positions if position.topic in self._context.partition_counts)
-        if is_from_another_log(subscribed, self._context.input.extent):
+        subscribed = [position for position in positions if position.topic in self._context.partition_counts]
+        if is_from_another_log(subscribed, self._context.input, is_rebuildable=is_rebuildable):
             return True
         self._from_this_log.add(table)
         return False

@@ -80,11 +80,12 @@ class Positions:
                 by_table.setdefault(name, []).append(position)
         replaced, differing = {}, {}
         for name, positions in by_table.items():
-            if not is_from_another_log(positions, self._context.input.extent):
+            table = _keyed_table(session, name)
+            is_rebuildable = table is not None and self._may_rebuild and is_own(table)
+            if not is_from_another_log(positions, self._context.input, is_rebuildable=is_rebuildable):
                 continue
             topics = tuple(sorted({position.topic for position in positions}))
-            table = _keyed_table(session, name)
-            if table is not None and self._may_rebuild and is_own(table):
+            if is_rebuildable:
                 replaced[name] = topics
             elif table is not None and _may_have_rows(session.database, table):
                 differing[name] = topics
