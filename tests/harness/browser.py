@@ -13,7 +13,9 @@ import pytest
 playwright = pytest.importorskip("playwright.sync_api")
 expect = playwright.expect
 
-CHROMIUM = os.environ.get("OTTLA_CHROMIUM") or shutil.which("chromium") or shutil.which("google-chrome")
+PROGRAMS = ("chromium-headless-shell", "chromium", "google-chrome")
+"""The whole browser also renders its own interface for each tab."""
+CHROMIUM = os.environ.get("OTTLA_CHROMIUM") or next(filter(None, map(shutil.which, PROGRAMS)), None)
 WAIT_MS = 60_000
 
 

@@ -11,6 +11,9 @@ from collections.abc import Generator
 
 import pytest
 
+YOUNG_OBJECTS = 10_000
+"""In place of 700. Frozen objects do not count as old, so full collections would be frequent in large tests."""
+
 
 def pytest_configure(config: pytest.Config) -> None:
     # Hypothesis asks `gc.get_referrers` whether its own random generator is still in use, which misses frozen modules.
@@ -25,4 +28,5 @@ def pytest_collection() -> Generator[None, object, object]:
     finally:
         gc.collect()
         gc.freeze()
+        gc.set_threshold(YOUNG_OBJECTS)
         gc.enable()
