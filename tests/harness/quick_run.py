@@ -15,9 +15,7 @@ and rewrites the list.
 from __future__ import annotations
 
 import math
-import os
 import resource
-import zlib
 from collections import defaultdict
 from collections.abc import Generator, Mapping, Sequence
 from pathlib import Path
@@ -26,7 +24,7 @@ from statistics import fmean
 import hypothesis
 import pytest
 
-from harness import selection
+from harness import case_limits, selection
 
 CASES_FILE = "tests/unit/quick_cases.tsv"
 EXAMPLES = 10
@@ -61,9 +59,7 @@ def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item
     if not selection.is_quick_run(config):
         return
     if not config.getoption("--measure-quick"):
-        left_out = _beyond_limits(items, _read_limits(config.rootpath / CASES_FILE))
-        config.hook.pytest_deselected(items=list(left_out))
-        items[:] = [item for item in items if item not in left_out]
+        case_limits.deselect_beyond(config.rootpath / CASES_FILE, config, items)
     for item in items:
         if isinstance(item, pytest.Function) and item.get_closest_marker("hypothesis"):
             _reduce_examples(item)
@@ -130,7 +126,7 @@ class _Measurement:
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         if report.when == "teardown":
-            self._seconds[_function(report.nodeid)].append(report.cpu_seconds + REPORT_SECONDS)
+            self._seconds[case_limits.function_of(report.nodeid)].append(report.cpu_seconds + REPORT_SECONDS)
 
     def pytest_sessionfinish(self, session: pytest.Session, exitstatus: int) -> None:
         if hasattr(session.config, "workerinput") or exitstatus != pytest.ExitCode.OK or not self._seconds:
@@ -140,25 +136,6 @@ class _Measurement:
             if count < len(self._seconds[function]):
                 rows.append(f"{count}\t{len(self._seconds[function])}\t{function}\n")
         self._file.write_text(_HEADER + "".join(rows))
-
-
-def _read_limits(file: Path) -> dict[str, int]:
-    rows = (line.split("\t") for line in file.read_text().splitlines() if not line.startswith("#"))
-    return {function: int(count) for count, _, function in rows}
-
-
-def _beyond_limits(items: Sequence[pytest.Item], limits: Mapping[str, int]) -> set[pytest.Item]:
-    cases = defaultdict(list)
-    for item in items:
-        if (function := _function(item.nodeid)) in limits:
-            cases[function].append(item)
-    beyond = set()
-    for function, listed in cases.items():
-        # The order of a hash spreads the choice over a table and over each of several parameters, and a new row
-        # replaces at most one chosen row.
-        listed.sort(key=lambda item: zlib.crc32(os.fsencode(item.name)))
-        beyond.update(listed[limits[function] :])
-    return beyond
 
 
 def _reduce_examples(item: pytest.Function) -> None:
@@ -173,10 +150,6 @@ def _reduce_examples(item: pytest.Function) -> None:
         setattr(owner, name, hypothesis.settings(settings, max_examples=EXAMPLES))
     # Also if the settings were reduced for an earlier case of the same function.
     item.user_properties.append(selection.REDUCED)
-
-
-def _function(nodeid: str) -> str:
-    return nodeid.partition("[")[0]
 
 
 def _cpu_seconds() -> float:

@@ -1,4 +1,4 @@
-"""A pytest plugin that decides which tests a run includes, and proves that CI runs all of them.
+"""A pytest plugin that decides which tests a run includes, and proves that CI skips none of them.
 
 Tests are selected by marker (`pyproject.toml` declares them). Without `-m`, a plain `pytest` leaves out `slow` and
 `soak` tests, and a command that names paths leaves out only `soak` tests. A plain `pytest` is the quick
@@ -6,7 +6,8 @@ run, which `harness.quick_run` reduces further.
 
 CI runs pytest several times, in different environments. With `--ledger FILE` a run records the tests that passed and
 deselects those that an earlier run passed on the same kind of cluster. The last run adds `--no-skips`: a test that is
-skipped there fails, unless the ledger shows that it ran.
+skipped there fails, unless the ledger shows that it ran. With `--brief`, the costly tests in `BRIEF_FILE` run only some
+of their cases.
 """
 
 from __future__ import annotations
@@ -18,8 +19,11 @@ from pathlib import Path
 
 import pytest
 
+from harness import case_limits
+
 APACHE_SUITES = frozenset({"analytics", "cli", "client", "docs", "platform", "scenarios", "streams"})
 """The directories that test our client, command and services, which must work on any Kafka cluster."""
+BRIEF_FILE = "tests/data/brief_cases.tsv"
 REDUCED = ("examples", "reduced")
 """The user property of a test that ran with a part of its input. The ledger does not record such a test."""
 
@@ -40,6 +44,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     )
     group.addoption("--ledger", help="a file of the tests that have passed: leave them out, and add those of this run")
     group.addoption("--no-skips", action="store_true", help="a skipped test fails, unless the ledger shows that it ran")
+    group.addoption("--brief", action="store_true", help=f"run only some cases of the tests in {BRIEF_FILE}")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -64,6 +69,19 @@ def pytest_itemcollected(item: pytest.Item) -> None:
         item.add_marker(pytest.mark.slow)
     if suite in APACHE_SUITES and "cluster_kind" in fixtures:
         item.add_marker(pytest.mark.apache)
+
+
+@pytest.hookimpl(wrapper=True)
+def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> Generator[None, None, None]:
+    # A wrapper, so that cases are chosen among those that the markers and the ledger have left.
+    yield
+    if config.getoption("--brief"):
+        case_limits.deselect_beyond(config.rootpath / BRIEF_FILE, config, items)
+
+
+def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
+    if config.getoption("--brief"):
+        terminalreporter.write_line(f"--brief has left out cases of the tests in {BRIEF_FILE}: run `tools/soak cases`")
 
 
 class Ledger:

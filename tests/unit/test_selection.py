@@ -8,6 +8,9 @@ from pathlib import Path
 
 import pytest
 
+from harness import case_limits
+from harness.selection import BRIEF_FILE
+
 REPOSITORY = Path(__file__).resolve().parents[2]
 FILES = {
     "pytest.ini": "[pytest]\ntestpaths = tests\nmarkers =\n  slow\n  soak\n  apache\n",
@@ -79,6 +82,24 @@ def test_the_last_step_runs_what_earlier_steps_left(project: Path) -> None:
     assert passed(run_pytest(project, "--ledger=ledger", "--cluster=apache", "-m", "apache")) == {"produce", "tls"}
     last = run_pytest(project, "--ledger=ledger", "--no-skips", "-n2", "tests")
     assert (last.returncode, passed(last)) == (0, {"model", "produce"}), last.stdout
+
+
+@pytest.mark.slow
+def test_a_brief_run_limits_only_the_listed_tests_and_says_so(project: Path) -> None:
+    table = "import pytest\n@pytest.mark.parametrize('seed', range(5))\ndef test_seed(seed): pass\n"
+    (project / "tests/unit/test_table.py").write_text(table)
+    (project / BRIEF_FILE).parent.mkdir()
+    (project / BRIEF_FILE).write_text("2\t5\ttests/unit/test_table.py::test_seed\n")
+    brief = run_pytest(project, "--brief", "tests/unit")
+    assert sorted(name.partition("[")[0] for name in passed(brief)) == ["model", "quick", "seed", "seed"]
+    assert "tools/soak cases" in brief.stdout
+    assert len(passed(run_pytest(project, "tests/unit"))) == 7
+
+
+def test_the_tests_with_a_limit_exist() -> None:
+    for function in case_limits.read(REPOSITORY / BRIEF_FILE):
+        module, name = function.split("::")
+        assert f"def {name}(" in (REPOSITORY / module).read_text(), function
 
 
 def test_a_plain_run_does_not_import_a_slow_module(project: Path) -> None:

@@ -52,7 +52,9 @@ def test_a_leader_that_is_removed_resigns_when_that_is_committed(seed: int) -> N
     assert simulation.nodes[leader].seen_high_watermark == len(simulation.committed), "it goes on as an observer"
 
 
-@pytest.mark.parametrize(("seed", "nodes"), [(1, 3), (2, 3), (3, 5), (4, 5), *ONCE_FAILED])
+@pytest.mark.parametrize(
+    ("seed", "nodes"), [(1, 3), (2, 3), (3, 5), pytest.param(4, 5, marks=pytest.mark.soak), *ONCE_FAILED]
+)
 def test_faults_during_changes_never_break_the_log(seed: int, nodes: int) -> None:
     simulation = grown(seed, nodes)
     rng = simulation.rng
