@@ -1,6 +1,6 @@
 """A reader follows one page after another, in one directory and against one `ottla start`.
 
-CI runs each section of the manual by itself, so that the sections run in parallel. The whole manual is a `soak` test.
+Each section of the manual runs by itself, so that the sections run in parallel. The whole manual is a `soak` test.
 """
 
 from __future__ import annotations
