@@ -97,6 +97,10 @@ class MemoryTopics:
     def topic_id(self, topic: str) -> str | None:
         return self._ids[topic] if topic in self._records else None
 
+    def online_ends(self, topic: str) -> Mapping[int, int]:
+        extent = self.extent(topic)
+        return {} if extent is None else extent.ends
+
     def group_offsets(
         self, topics: Collection[str], groups: Collection[str] | None = None
     ) -> dict[str, dict[TopicPartition, int]]:
@@ -273,6 +277,10 @@ class _GivenRecords:
 
     def topic_id(self, topic: str) -> str | None:
         return topic if topic in self._logs else None
+
+    def online_ends(self, topic: str) -> Mapping[int, int]:
+        extent = self.extent(topic)
+        return {} if extent is None else extent.ends
 
     def tombstone_retention_ms(self, topic: str) -> int | None:
         del topic

@@ -427,15 +427,20 @@ def test_a_users_table_is_named_after_a_restore_until_it_is_filled_again(db: Db,
     assert db.rows() == [(1, 0), (2, 0)]
 
 
-def test_an_offline_partition_does_not_hold_up_a_users_table(db: Db, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_an_offline_partition_neither_holds_up_a_users_table_nor_hides_a_restore(
+    db: Db, monkeypatch: pytest.MonkeyPatch
+) -> None:
     db.run("CREATE TABLE t (id INT PRIMARY KEY, n INT)")
     with pipeline(db) as copy:
         copy.write(id=1, n=0)
         copy.settle()
         monkeypatch.setattr(TaskInput, "extent", Mock(side_effect=KafkaError(ErrorCode.LEADER_NOT_AVAILABLE)))
         copy.tasks[0].restart()
-        copy.write(id=2, n=0)
-        copy.settle()
+        with copy.undone_by_restore(keeps_ids=True):
+            copy.write(id=2, n=0)
+            copy.settle()
+        copy.run()
+        assert "table t may differ from its source" in copy.status
     assert db.rows() == [(1, 0), (2, 0)]
 
 

@@ -25,6 +25,10 @@ class SinkInput(Protocol):
         """Return None if the topic does not exist. Unlike ``extent``, this works while a partition is offline."""
         ...
 
+    def online_ends(self, topic: str) -> Mapping[int, int]:
+        """Return the high watermarks of the partitions that have a leader, without waiting for the others."""
+        ...
+
     def tombstone_retention_ms(self, topic: str) -> int | None:
         """Return the delete.retention.ms of a topic that is only compacted, and None for any other."""
         ...

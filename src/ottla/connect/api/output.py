@@ -33,6 +33,10 @@ class Topics(Protocol):
         """Return None if the topic does not exist. Unlike ``extent``, this works while a partition is offline."""
         ...
 
+    def online_ends(self, topic: str) -> Mapping[int, int]:
+        """Return the high watermarks of the partitions that have a leader, without waiting for the others."""
+        ...
+
     def group_offsets(
         self, topics: Collection[str], groups: Collection[str] | None = None
     ) -> Mapping[str, Mapping[TopicPartition, int]]:

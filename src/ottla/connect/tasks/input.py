@@ -27,6 +27,9 @@ class TaskInput:
     def topic_id(self, topic: str) -> str | None:
         return self._topics.topic_id(topic)
 
+    def online_ends(self, topic: str) -> Mapping[int, int]:
+        return self._topics.online_ends(topic)
+
     def tombstone_retention_ms(self, topic: str) -> int | None:
         return self._topics.tombstone_retention_ms(topic)
 

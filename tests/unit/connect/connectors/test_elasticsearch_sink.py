@@ -10,7 +10,7 @@ import pytest
 
 from harness.change_pipeline import Pipeline, rename_key
 from harness.http_stub import Reply, Request, Stub, http_stub
-from ottla.client import ErrorCode, KafkaError, TopicPartition
+from ottla.client import TopicPartition
 from ottla.connect.api import (
     BadRecordError,
     DataType,
@@ -21,7 +21,6 @@ from ottla.connect.api import (
     map_of,
     struct_of,
 )
-from ottla.connect.api.output import TopicExtent
 from ottla.connect.config.connector_config import problems
 from ottla.connect.connectors.elasticsearch import task
 from ottla.connect.connectors.elasticsearch.cluster import RequestError, UnavailableError
@@ -212,19 +211,20 @@ def test_a_task_stays_failed_if_restarts_would_duplicate_documents(server: Stub)
 
 
 @pytest.mark.parametrize(
-    "answer", [TopicExtent(topic_id="id", starts={0: 0}, ends={0: 10}), KafkaError(ErrorCode.LEADER_NOT_AVAILABLE)]
+    ("answers", "dropped"),
+    [([{0: 10}], {}), ([{}, {0: 2}, {0: 3}], {"version conflict": 2})],
+    ids=["a replay asks once", "the partition was offline"],
 )
-def test_a_replay_asks_once_for_the_end_and_continues_without_it(
-    server: Stub, answer: TopicExtent | KafkaError, monkeypatch: pytest.MonkeyPatch
+def test_a_conflict_is_a_loss_if_the_version_is_beyond_the_partitions_end(
+    server: Stub, answers: list[dict[int, int]], dropped: dict[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     topics = MemoryTopics()
-    extent = Mock(side_effect=[answer] * 3)
-    monkeypatch.setattr(topics, "extent", extent)
+    monkeypatch.setattr(topics, "online_ends", Mock(side_effect=answers))
     conflict = {"fail": (409, "version_conflict_engine_exception", "current version [9] is higher or equal")}
     with SinkTester({**CONFIG, "connection.url": server.url}, topics=topics) as tester:
         for _ in range(3):
             tester.send("t", conflict, key="k")
-    assert (extent.call_count, tester.dropped, tester.offsets) == (1, {}, {TopicPartition("t", 0): 3})
+    assert (tester.dropped, tester.offsets) == (dropped, {TopicPartition("t", 0): 3})
 
 
 def test_a_version_conflict_is_an_error_only_on_request(server: Stub) -> None:

@@ -9,13 +9,14 @@ from typing import Any
 
 import pytest
 
-from ottla.client import TopicPartition
+from harness.processes import wait_until
+from ottla.client import NewTopic, TopicPartition
 from ottla.client.sync import Admin, Consumer, Producer
 from ottla.connect.tasks.output import KafkaTopics
 from ottla.connect.tasks.run import Run, Stopping
 from ottla.connect.verify import topics as verify_topics
 from ottla.connect.verify.control import CannotTell
-from ottla.testing import KafkaBroker
+from ottla.testing import KafkaBroker, KafkaCluster
 
 pytestmark = pytest.mark.slow
 
@@ -40,6 +41,22 @@ def test_a_task_gets_its_turns_while_a_transaction_hides_the_end(bootstrap: str)
             assert next(batches) == []
         assert [record.value for records in batches for record in records] == [b"second"]
     topics.release()
+
+
+def test_the_ends_of_online_partitions_are_known_while_another_is_offline() -> None:
+    with KafkaCluster() as cluster, Admin(cluster.bootstrap_servers) as admin:
+        online = cluster.controller()
+        offline = online % 3 + 1
+        admin.create_topics([NewTopic("t", assignment={0: [online], 1: [offline]})])
+        with Producer(cluster.bootstrap_servers) as producer:
+            producer.send("t", b"v", partition=0)
+        clients: Any = SimpleNamespace(producer={"bootstrap.servers": cluster.bootstrap_servers})
+        topics = KafkaTopics(clients)
+        assert (topics.online_ends("t"), topics.online_ends("missing")) == ({0: 1, 1: 0}, {})
+        cluster.kill(offline)
+        wait_until(lambda: admin.describe_topics(["t"])[0].partitions[1].leader < 0, seconds=30, what="no leader")
+        assert topics.online_ends("t") == {0: 1}
+        topics.release()
 
 
 async def test_a_stop_ends_the_read_of_a_recovery() -> None:

@@ -8,7 +8,7 @@ from collections.abc import Mapping
 from typing import Any, Final
 
 from ottla.connect.api import SinkContext, SinkRecord
-from ottla.connect.connectors.changes.rebuilding.positions import may_differ
+from ottla.connect.connectors.changes.rebuilding.positions import is_replaced, may_differ
 
 _META: Final = "ottla_topic_ids"
 _KEEP: Final = (
@@ -36,5 +36,5 @@ class ReplacedTopics:
         self.lines.pop(index, None)
         for topic, topic_id in (mapping.get("_meta", {}).get(_META) or {}).items():
             # The connector may have lost the right to describe a topic that it no longer reads.
-            if topic in self._context.partition_counts and self._context.input.topic_id(topic) not in (None, topic_id):
+            if topic in self._context.partition_counts and is_replaced(topic, topic_id, self._context.input):
                 self.lines[index] = may_differ(f"index {index}", refill="delete the index", keep=_KEEP)

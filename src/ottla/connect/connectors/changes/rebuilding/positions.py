@@ -9,7 +9,6 @@ from typing import Final
 
 from msgspec import Struct
 
-from ottla.client import KafkaError
 from ottla.connect.api.input import SinkInput
 
 REASON: Final = "its topic was restored or created again"
@@ -24,26 +23,32 @@ class Position(Struct, frozen=True):
     end: int
 
 
-def is_from_another_log(positions: Collection[Position], topics: SinkInput, *, is_rebuildable: bool) -> bool:
-    """Return True if a topic has another ID now, or ends before a position. A deleted topic replaces no copy.
+def is_replaced(topic: str, topic_id: str, topics: SinkInput) -> bool:
+    """Return True if a topic has another ID now. A deleted topic replaces no copy."""
+    return topics.topic_id(topic) not in (None, topic_id)
 
-    The ends are unknown while a partition is offline. That raises ``KafkaError`` only for a copy that would be rebuilt:
-    a warning is not worth holding up the other partitions.
+
+def is_from_another_log(positions: Collection[Position], topics: SinkInput, *, is_rebuildable: bool) -> bool:
+    """Return True if a topic is replaced, or ends before a position.
+
+    An offline partition raises ``KafkaError`` for a copy that would be rebuilt. Any other copy is judged by the online
+    partitions: a warning is not worth holding them up.
     """
-    ids = {topic: topics.topic_id(topic) for topic in {position.topic for position in positions}}
-    if any(ids[position.topic] not in (None, position.topic_id) for position in positions):
-        return True
-    try:
-        extents = {topic: topics.extent(topic) for topic in ids}
-    except (KafkaError, OSError):
-        if is_rebuildable:
-            raise
-        return False
+    by_topic: dict[tuple[str, str], list[Position]] = {}
     for position in positions:
-        extent = extents[position.topic]
-        if extent is not None and extent.ends.get(position.partition, 0) < position.end:
-            return True
-    return False
+        by_topic.setdefault((position.topic, position.topic_id), []).append(position)
+    return any(
+        is_replaced(topic, topic_id, topics) or _ends_before(topic, own, topics, needs_all=is_rebuildable)
+        for (topic, topic_id), own in by_topic.items()
+    )
+
+
+def _ends_before(topic: str, positions: Collection[Position], topics: SinkInput, *, needs_all: bool) -> bool:
+    if needs_all:
+        extent = topics.extent(topic)
+        return extent is not None and any(extent.ends.get(each.partition, 0) < each.end for each in positions)
+    ends = topics.online_ends(topic)
+    return any(ends[each.partition] < each.end for each in positions if each.partition in ends)
 
 
 def may_differ(copy: str, *, keep: str, refill: str = "empty or drop the table") -> str:
