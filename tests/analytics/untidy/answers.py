@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 import math
+import re
 from collections.abc import Iterator
 from datetime import UTC, datetime
 from decimal import Decimal
@@ -12,7 +13,7 @@ from random import Random
 from typing import Any
 
 import duckdb
-from duckdb.sqltypes import DuckDBPyType
+from duckdb.sqltypes import TIMESTAMP, DuckDBPyType
 
 from analytics.untidy.questions import TABLE, generate_statements
 from ottla.analytics import AnalyticsError, Connection, connect
@@ -20,6 +21,7 @@ from ottla.client.sync import Producer
 
 TOLERANCE = 1e-9
 """DuckDB computes with floats, where a topic's fractions may be exact."""
+LOCAL_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
 
 
 def send_lines(bootstrap: str, topic: str, lines: list[bytes]) -> None:
@@ -34,6 +36,7 @@ def differences(bootstrap: str, topic: str, file: Path, rng: Random, count: int)
         # With its default, DuckDB makes a MAP of an object whose fields are all rare.
         read = "read_json($file, format = 'newline_delimited', field_appearance_threshold = 0)"
         original.execute(f"CREATE TABLE {topic} AS FROM {read}", {"file": str(file)})
+        _convert_timestamps(original, topic)
         table = original.table(topic)
         statements = generate_statements(rng, dict(zip(table.columns, table.types, strict=True)), count)
         rng.shuffle(statements)
@@ -45,6 +48,29 @@ def differences(bootstrap: str, topic: str, file: Path, rng: Random, count: int)
                 for statement in part:
                     found += _compare(statement.replace(TABLE, topic), connection, original)
         return found
+
+
+def _convert_timestamps(original: duckdb.DuckDBPyConnection, name: str) -> None:
+    """DuckDB mostly reads ISO timestamps as text if only some have a `T`. That text has the wrong order."""
+    table = original.table(name)
+    for column, kind in zip(table.columns, table.types, strict=True):
+        if "VARCHAR" in str(kind):
+            quoted = '"' + column.replace('"', '""') + '"'
+            values = [value for (value,) in original.sql(f"SELECT {quoted} FROM {name}").fetchall()]
+            if (converted := _with_timestamps(kind, values)) != kind:
+                original.execute(f"ALTER TABLE {name} ALTER {quoted} TYPE {converted}")
+
+
+def _with_timestamps(kind: DuckDBPyType, values: list[Any]) -> DuckDBPyType:
+    values = [value for value in values if value is not None]
+    if kind.id == "struct":
+        return duckdb.struct_type(
+            {name: _with_timestamps(child, [value[name] for value in values]) for name, child in kind.children}
+        )
+    if kind.id == "list":
+        [(_, child)] = kind.children
+        return duckdb.list_type(_with_timestamps(child, [element for value in values for element in value]))
+    return TIMESTAMP if str(kind) == "VARCHAR" and values and all(map(LOCAL_TIMESTAMP.fullmatch, values)) else kind
 
 
 def _compare(statement: str, connection: Connection, original: duckdb.DuckDBPyConnection) -> Iterator[str]:

@@ -18,9 +18,11 @@ from harness import seeds
 
 FILES = int(os.environ.get("OTTLA_UNTIDY_FILES", "12"))
 STATEMENTS = 15
+MIXED_TIMESTAMPS = 816057649
+"""The seed of a file in which some timestamps of a field have a `T`, and others a space."""
 
 
-@pytest.mark.parametrize("seed", seeds.several(FILES))
+@pytest.mark.parametrize("seed", [*seeds.several(FILES), MIXED_TIMESTAMPS])
 def test_a_topic_answers_as_its_file(
     seed: int, ottla_bootstrap: str, make_ottla_topic: Callable[..., str], tmp_path: Path
 ) -> None:
