@@ -130,6 +130,15 @@ class Shop:
     def counts(self) -> Counter[str]:
         return Counter(event.key for event in self.events if not event.is_price)
 
+    def pairs(self) -> list[list[Any]]:
+        """Return each order with each price of its key within 20 seconds."""
+        return [
+            [order.key, order.number, price.number]
+            for order in self.events
+            for price in self.events[max(0, order.number - 20) : order.number + 21]
+            if price.is_price and not order.is_price and order.key == price.key
+        ]
+
     def priced_orders(self) -> list[list[Any]]:
         prices: dict[str, int] = {}
         rows = []
@@ -172,7 +181,6 @@ def per_minute(orders: Iterator[Sequence[Any]]) -> list[list[Any]]:
 def expected_rows(server: Server, shop: Shop, name: str) -> dict[str, list[list[Any]]]:
     """Return the rows of some queries over the results, computed from the events."""
     orders = [event for event in shop.events if not event.is_price]
-    prices = [event for event in shop.events if event.is_price]
     last_orders, last_prices = shop.latest(is_price=False), shop.latest(is_price=True)
     positions: Counter[str] = Counter()
     for key, partition, offset in server.rows(f"SELECT k, ROWPARTITION, ROWOFFSET FROM {name}_O;"):
@@ -184,12 +192,7 @@ def expected_rows(server: Server, shop: Shop, name: str) -> dict[str, list[list[
             [key, n, last_orders[key], positions[key]] for key, n in shop.counts().items()
         ],
         f"SELECT k, WINDOWSTART, orders FROM {name}_MINUTES": per_minute(iter(orders)),
-        f"SELECT * FROM {name}_PAIRS": [
-            [order.key, order.number, price.number]
-            for order in orders
-            for price in prices
-            if order.key == price.key and abs(order.number - price.number) <= 20
-        ],
+        f"SELECT * FROM {name}_PAIRS": shop.pairs(),
         f"SELECT * FROM {name}_BOTH": [
             [key, n, last_prices[key]] for key, n in last_orders.items() if key in last_prices
         ],
@@ -234,6 +237,29 @@ def test_queries_by_the_key_equal_the_batch_result(server: Server, name: str, hi
     server.run("".join(f"INSERT INTO {name}_ASKED VALUES ('{key}');" for key in KEYS))
     wait_for_rows(server, f"SELECT * FROM {name}_CURRENT", [list(row) for row in shop.latest(is_price=True).items()])
     assert [(query["warnings"], query["recordsSkipped"]) for query in queries_of(server, name)] == [([], 0)] * 8
+
+
+def test_a_stream_that_is_merged_with_a_join_may_gain_partitions(server: Server, name: str) -> None:
+    shop, other = Shop(server.bootstrap, name), Shop(server.bootstrap, f"{name}_OTHER")
+    joined = f"SELECT o.n + p.n AS n FROM {name}_O o JOIN {name}_P p WITHIN 20 SECONDS GRACE PERIOD 6 MINUTES"
+    conditions = {"DIRECT": "o.k = p.k", "REKEYED": "UCASE(o.k) = UCASE(p.k)"}
+    for count in (2, 3):
+        other.write(Phase((count, 1), [CRC32]))
+        shop.write(Phase((2, 2), [MURMUR2]))
+        if count == 2:
+            for suffix, topic in {"O": shop.orders, "P": shop.prices, "M": other.orders}.items():
+                options = f"KAFKA_TOPIC='{topic}', VALUE_FORMAT='JSON', TIMESTAMP='at'"
+                server.run(f"CREATE STREAM {name}_{suffix} (k STRING KEY, n BIGINT, at BIGINT) WITH ({options});")
+            for suffix, on in conditions.items():
+                server.run(f"CREATE STREAM {name}_{suffix} AS SELECT n FROM {name}_M UNION ALL {joined} ON {on};")
+        rows = [[event.number] for event in other.events if not event.is_price]
+        rows += [[order + price] for _, order, price in shop.pairs()]
+        for suffix in conditions:
+            wait_for_rows(server, f"SELECT n FROM {name}_{suffix}", rows)
+        with sync.Admin(server.bootstrap) as admin:
+            targets = [topic for topic in admin.list_topics() if topic.name.endswith(f"{other.orders}-repartition")]
+        assert len(targets) == (0 if count == 2 else 2), "its partitioner does not matter, only its partition count"
+    assert [(query["warnings"], query["recordsSkipped"]) for query in queries_of(server, name)] == [([], 0)] * 2
 
 
 def test_a_query_of_an_earlier_release_with_split_keys_warns_until_it_is_recomputed(server: Server, name: str) -> None:

@@ -169,9 +169,7 @@ class _Generator:
                 result = replace(result, kind="stream", extent=None, history=None)
             return replace(result, subquery=operation.select)
         order = "WINDOWEND" if result.kind == "final windows" else "ROWTIME"
-        result = replace(
-            result, order=order, partitions=self._partition_count(result.partitions), is_copartitioned=True
-        )
+        result = replace(result, order=order, partitions=self._partition_count(result.partitions))
         if has_readers and result.history is None and result.keys == ("k",) and self._random.random() < 0.15:
             result = replace(result, declared=f"{result.name}_declared")
         self._add_queries(operation, result)

@@ -13,7 +13,7 @@ _OWN_INSTANT = "(SELECT max(t) FROM instants i WHERE i.t <= s.t)"
 
 
 def union(drawing: Drawing, name: str, left: Relation, right: Relation) -> Operation:
-    """UNION ALL, or INSERT INTO where that would be refused."""
+    """UNION ALL, or INSERT INTO."""
     drawing.coupled.append(left.reads | right.reads)
     first, second = (f"SELECT k, id, who, zone, at_ms FROM {side.sql} s" for side in (left, right))
     result = replace(
@@ -22,7 +22,7 @@ def union(drawing: Drawing, name: str, left: Relation, right: Relation) -> Opera
         has_ties=left.has_ties or right.has_ties or bool(left.reads & right.reads),
     )
     view = " UNION ALL ".join(f"SELECT t, id, who, zone FROM {side.name}" for side in (left, right))
-    if result.is_copartitioned and drawing.random.random() < 0.5:
+    if drawing.random.random() < 0.5:
         return Operation(result=result, select=f"{first} UNION ALL {second}", view=view)
     return Operation(result=result, select=first, inserted=second, view=view)
 

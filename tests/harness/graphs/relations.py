@@ -18,8 +18,6 @@ class Relation:
     name: str
     kind: Kind
     partitions: int
-    is_copartitioned: bool = True
-    """Whether all topics that a subquery reads have that many partitions."""
     subquery: str | None = None
     declared: str | None = None
     """The name of the stream or table that is declared over its topic, and read in its place."""
@@ -127,7 +125,6 @@ def derived(name: str, source: Relation, *others: Relation) -> Relation:
         source,
         name=name,
         subquery=None,
-        is_copartitioned=all(other.is_copartitioned and other.partitions == source.partitions for other in inputs),
         declared=None,
         source=None,
         extent=None,

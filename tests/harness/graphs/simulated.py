@@ -82,7 +82,7 @@ async def simulate(graph: Graph, random: Random) -> Outcome:
     }
     warnings: list[str] = []
     applications = {
-        name: partial(_build_for_inputs, build, counts, misplaced)
+        name: partial(build_for_inputs, build, counts, misplaced)
         for name, build in builds(queries, lambda _, message: warnings.append(message)).items()
     }
     simulation = Simulation(applications, counts, graph.events, random, step_ms=STEP_MS if graph.becomes_idle else 0)
@@ -102,13 +102,13 @@ def _is_inexact(query: Query, queries: Sequence[Query]) -> bool:
     return bool(warnings - {EARLY_UNMATCHED})
 
 
-def _build_for_inputs(build: Callable[[App], None], counts: Mapping[str, int], misplaced: set[str], app: App) -> None:
+def build_for_inputs(build: Callable[[App], None], counts: Mapping[str, int], misplaced: set[str], app: App) -> None:
     """Repartition the inputs as a worker does when it finds them misplaced. The simulation has no workers."""
     build(app)
     placements = {}
     for part in keyed_parts(app.topology):
-        if not misplaced.isdisjoint(part.sources) or len({counts[topic] for topic in part.sources}) > 1:
-            count = part.partition_count(counts)
+        count = part.partition_count(counts)
+        if not misplaced.isdisjoint(part.keyed_topics) or any(counts[topic] != count for topic in part.sources):
             placements |= {topic: Placement(source, count, "default") for topic, source in part.sources.items()}
     app.topology = with_repartitioned(app.topology, placements)
 

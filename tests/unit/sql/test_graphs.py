@@ -17,11 +17,13 @@ from harness.event_time import simulation
 from harness.graphs.generator import generate_graph
 from harness.graphs.graph import differences
 from harness.graphs.oracle import expected_rows
-from harness.graphs.simulated import planned, simulate
+from harness.graphs.simulated import build_for_inputs, builds, planned, simulate
 from harness.sql_backlogs import choose_path
 from ottla.sql.columnar.rule import columnar_plan
 from ottla.sql.operators import topology
 from ottla.sql.plan import steps
+from ottla.streams import App
+from ottla.streams.runtime.copartitioning import internal_partitions
 from ottla.streams.runtime.watermarks.discovery import KnownWriters
 
 pytest.importorskip("duckdb")
@@ -32,6 +34,8 @@ RECORDS = 60
 ATTEMPTS = 1000
 FORWARDS_SORTED_INPUT = 3246
 """A seed that has failed once: its graph repartitions a topic that it reads by event time."""
+MERGES_WITH_A_JOIN = 88618815
+"""Another: one branch of a UNION ALL is a join, whose topics have more partitions than the other branch's."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
@@ -50,7 +54,7 @@ async def faults(seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: 
     return [*found, str(graph)] if found else []
 
 
-@pytest.mark.parametrize("seed", [*seeds.several(CASES), FORWARDS_SORTED_INPUT])
+@pytest.mark.parametrize("seed", [*seeds.several(CASES), FORWARDS_SORTED_INPUT, MERGES_WITH_A_JOIN])
 async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_path(monkeypatch, in_columns=False)
     found = await faults(seed, monkeypatch)
@@ -80,6 +84,23 @@ async def test_graphs_fail_if_queries_do_not_know_their_writers(monkeypatch: pyt
         if await faults(seed, monkeypatch):
             return
     pytest.fail("the graphs do not depend on the order of event time")
+
+
+def test_the_state_of_each_query_keeps_its_partitions_when_inputs_gain_some() -> None:
+    for seed in seeds.several(CASES):
+        random = Random(seed)
+        graph = generate_graph(seed, 10)
+        topics = [*(source.name for source in graph.sources), *graph.results]
+        for name, build in builds(planned(graph)).items():
+            counts = dict.fromkeys(topics, 1)
+            internal: dict[str, int] = {}
+            for _ in range(3):
+                counts = {topic: count + random.randrange(2) for topic, count in counts.items()}
+                app = App(name, "127.0.0.1:1")
+                build_for_inputs(build, counts | internal, set(), app)
+                wanted = internal_partitions(app.topology, counts | internal)
+                assert all(internal.get(topic, count) == count for topic, count in wanted.items()), graph
+                internal |= wanted
 
 
 def test_the_graphs_have_every_step_of_a_persistent_query() -> None:

@@ -4,7 +4,7 @@ Everything is checked before anything is created. All functions raise ``SqlError
 """
 
 import asyncio
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -22,7 +22,6 @@ from ottla.sql.operators.topology import topology_of
 from ottla.sql.plan import steps
 from ottla.sql.plan.commands import Query
 from ottla.sql.plan.relation import Relation
-from ottla.streams.partitioning.inputs import keyed_parts
 from ottla.streams.runtime.settings import RECORD_BYTES_MAX
 from ottla.streams.runtime.topics import create_with_size_limits
 
@@ -59,7 +58,7 @@ async def provide_sink(query: Query, options: TopicOptions, cluster: Cluster) ->
     for relation in (*sources, sink) if query.kind == "INSERTQUERY" else sources:
         if relation.topic not in topics:
             raise topic_gone(relation)
-    _check_copartitioning(query, topics)
+    topology_of(query, "check")  # A query that cannot be built must leave no topic behind.
     if sink.topic in topics:
         await _check_topic(topics[sink.topic], options, cluster)
     if late_topic is not None and late_topic in topics:
@@ -236,22 +235,6 @@ async def _write_rule(subject: str, cluster: Cluster, *, is_optional: bool) -> t
     if latest is None or not (enabled := rules.steps(latest.rules, "WRITE")):
         return None
     return latest.id, enabled[0].rule.name
-
-
-def _check_copartitioning(query: Query, topics: Mapping[str, TopicMetadata]) -> None:
-    """Check the sources that one task merges. Those that it joins by key are repartitioned if their counts differ."""
-    topology = topology_of(query, "check")
-    keyed = {topic for part in keyed_parts(topology) for topic in part.sources}
-    for part in topology.split():
-        counts = {topic: len(topics[topic].partitions) for topic in part.topics if topic in topics.keys() - keyed}
-        if len(set(counts.values())) > 1:
-            (first, wanted), *others = counts.items()
-            other, count = next((topic, count) for topic, count in others if count != wanted)
-            raise SqlError(
-                f"topic {first!r} has {wanted} partitions and {other!r} has {count}: UNION ALL requires "
-                f"co-partitioned topics. Repartition one of them with "
-                f"CREATE ... WITH (PARTITIONS={max(wanted, count)}) AS SELECT"
-            )
 
 
 async def _check_topic(topic: TopicMetadata, options: TopicOptions, cluster: Cluster) -> None:

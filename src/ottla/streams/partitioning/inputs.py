@@ -26,10 +26,13 @@ from ottla.streams.topology import Sink, Source, Topology, input_repartition, wa
 
 
 class KeyedPart(Struct, frozen=True, kw_only=True, eq=False):
-    """A sub-topology that aggregates, joins or stores the records of input topics by their keys."""
+    """A sub-topology with state by key, and the inputs that are repartitioned together if one does not fit it."""
 
     sources: Mapping[str, Source]
     """By input topic."""
+    keyed_topics: tuple[str, ...]
+    """The inputs whose keys have state. The others are only merged with its results: their keys may be anywhere, but
+    a further partition would be a task without changelogs."""
     changelogs: tuple[str, ...]
     keyed_stores: Mapping[str, KeyedStore]
     """By changelog."""
@@ -51,7 +54,8 @@ def keyed_parts(topology: Topology) -> list[KeyedPart]:
     parts = []
     for part in topology.split():
         keyed = [source for source in part.sources if any(node.needs_partitioned_keys for node in walk([source]))]
-        sources = {topic: source for source in keyed for topic in source.topics if topic not in sinks}
+        inputs = keyed + [source for source in part.sources if part.stores and not _reaches_state(source)]
+        sources = {topic: source for source in inputs for topic in source.topics if topic not in sinks}
         if sources:
             changelogs = tuple(topology.changelog(store.name) for store in part.stores)
             # A response goes to the partition that has subscribed, whatever its key.
@@ -60,6 +64,7 @@ def keyed_parts(topology: Topology) -> list[KeyedPart]:
             parts.append(
                 KeyedPart(
                     sources=sources,
+                    keyed_topics=tuple(topic for topic, source in sources.items() if source in keyed),
                     changelogs=changelogs,
                     targets=targets,
                     repartitions=tuple(met),
@@ -67,6 +72,10 @@ def keyed_parts(topology: Topology) -> list[KeyedPart]:
                 )
             )
     return parts
+
+
+def _reaches_state(source: Source) -> bool:
+    return any(node.writes or node.reads for node in walk([source]))
 
 
 def with_repartitioned(topology: Topology, placements: Mapping[str, Placement]) -> Topology:

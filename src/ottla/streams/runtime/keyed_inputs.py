@@ -47,7 +47,9 @@ Keys = Sequence[bytes | None]
 class _DirectPart(Struct, kw_only=True):
     """A sub-topology that reads its inputs without repartitioning them."""
 
+    count: int
     placements: dict[str, Placement]
+    """Of the inputs whose keys have state."""
     sample: KeySample | None = None
     """Set if an earlier release has built the state with another partitioner: it must stay where its keys arrive."""
 
@@ -104,7 +106,7 @@ class KeyedInputs:
                 continue  # The worker reports that next.
             count = part.partition_count(existing)
             placements = {topic: Placement(source, count, self._partitioner) for topic, source in part.sources.items()}
-            direct = _DirectPart(placements=placements)
+            direct = _DirectPart(count=count, placements={topic: placements[topic] for topic in part.keyed_topics})
             if await self._must_repartition(admin, part, direct, existing):
                 log.info("repartitioning inputs by key", app=self._name, topics=sorted(placements))
                 chosen |= placements
@@ -115,7 +117,7 @@ class KeyedInputs:
     def observe(self, topic: str, partition: int, keys: Keys) -> None:
         """Check the keys of fetched records, before any of them is processed."""
         direct = self._direct.get(topic)
-        if direct is None or (placement := direct.placements[topic]).count == 1:
+        if direct is None or direct.count == 1 or (placement := direct.placements.get(topic)) is None:
             return
         if direct.sample is not None:
             if direct.sample.is_split(partition, placement.distinct_keys(keys)):
@@ -128,7 +130,7 @@ class KeyedInputs:
         """Return the entries that a task with these inputs adds to its processor metadata."""
         for topic in topics:
             direct = self._direct.get(topic)
-            if direct is not None and direct.sample is None and direct.placements[topic].count > 1:
+            if direct is not None and direct.sample is None and direct.count > 1 and topic in direct.placements:
                 return {handover.PLACEMENT: handover.IN_PLACE}
         return {} if self._health.split_inputs.isdisjoint(topics) else {handover.SPLIT_KEYS: 1}
 
@@ -167,7 +169,7 @@ class KeyedInputs:
 
     def _observe_counts(self, counts: Mapping[str, int]) -> None:
         for topic, direct in self._direct.items():
-            self.is_outdated |= counts.get(topic, 0) > direct.placements[topic].count
+            self.is_outdated |= counts.get(topic, 0) > direct.count
 
     async def _must_repartition(
         self, admin: Admin, part: KeyedPart, direct: _DirectPart, existing: Mapping[str, int]
@@ -178,9 +180,11 @@ class KeyedInputs:
         counts_differ = any(existing[topic] != count for topic in part.sources)
         if count == 1 or not self._misplaced.isdisjoint(part.sources):
             return counts_differ or count > 1
+        if not part.keyed_topics:
+            return counts_differ
         changelogs = _partitions_of(part.changelogs, existing)
         has_state = bool(changelogs) and any((await extents_of(admin, changelogs))[1].values())
-        inputs = _partitions_of(part.sources, existing)
+        inputs = _partitions_of(part.keyed_topics, existing)
         offsets = await admin.group_offsets(self._name, inputs)
         committed = {place: found for place, found in offsets.items() if isinstance(found, OffsetAndMetadata)}
         entries = checkpoints.decode_processor_metadata(found.metadata for found in committed.values())

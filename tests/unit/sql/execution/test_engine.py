@@ -34,7 +34,6 @@ CREATE TABLE pairs (a INT PRIMARY KEY, b DATE PRIMARY KEY, d DECIMAL(4, 2), x DO
 CREATE STREAM timed (at STRING) {ON_S}, TIMESTAMP='at', TIMESTAMP_FORMAT='yyyy-MM-dd');
 CREATE STREAM windowed (k INT KEY, v INT) {ON_S}, WINDOW_TYPE='SESSION');
 CREATE SOURCE STREAM fixed (v INT) {ON_S});
-CREATE STREAM narrow (id INT KEY, v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);
 CREATE TABLE single (id INT PRIMARY KEY, v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);
 CREATE STREAM gone (v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);
 """
@@ -68,10 +67,6 @@ def engine() -> OfflineEngine:
         ("CREATE STREAM new (id INT) WITH (VALUE_FORMAT='JSON');", "topic 'NEW' does not exist; to create it, add"),
         ("CREATE STREAM new WITH (VALUE_FORMAT='AVRO') AS SELECT * FROM s;", "needs a schema registry"),
         ("CREATE STREAM new AS SELECT * FROM gone;", "topic 'GONE' of GONE no longer exists"),
-        (
-            "CREATE STREAM new AS SELECT id, 1 AS v FROM s UNION ALL SELECT id, v FROM narrow;",
-            "requires co-partitioned topics",
-        ),
         ("INSERT INTO s (id, n, id) VALUES (1, 2, 3);", "column 'ID' is given twice"),
         ("INSERT INTO s VALUES (1, 2);", "got 3 columns but 2 values"),
         ("INSERT INTO s (usr) VALUES ('a');", "S has no column 'USR'; did you mean USER"),

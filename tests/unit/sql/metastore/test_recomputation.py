@@ -18,6 +18,7 @@ from ottla.security.acls.authorizer import Authorizer
 from ottla.security.acls.model import AclBinding, Operation, Permission, Resource, ResourceType
 from ottla.services.security.callers import Caller
 from ottla.sql.errors import SqlError
+from ottla.sql.execution import provisioning
 from ottla.sql.execution.recomputation.acls import check_acls
 from ottla.sql.metastore.machine import with_author
 from ottla.sql.metastore.resolution import Request
@@ -156,11 +157,11 @@ def test_new_topics_are_like_the_old_ones_and_do_not_outlive_a_failure() -> None
     existing = engine.admin.topics
     existing["A_v2"] = NewTopic("A_v2", 1, 1)
     existing["A"] = NewTopic("A", 2, 2, {"retention.ms": "-1"})
-    union = GRAPH.replace("a.k, n, total FROM a JOIN b ON a.k = b.k", "k, n FROM a UNION ALL SELECT k, n FROM s")
-    asyncio.run(engine.run(SOURCE + union))
+    asyncio.run(engine.run(SOURCE + GRAPH))
     before = set(existing)
-    with pytest.raises(SqlError, match="co-partitioned"):
-        asyncio.run(engine.run("RECOMPUTE STREAM a WITH (PARTITIONS=5) AS SELECT k, n FROM s;"))
+    second_fails = patch.object(provisioning, "register_schemas", side_effect=[None, SqlError("the registry is down")])
+    with second_fails, pytest.raises(SqlError, match="the registry is down"):
+        asyncio.run(engine.run("RECOMPUTE STREAM a;"))
     assert set(engine.admin.topics) == before
     asyncio.run(engine.run("RECOMPUTE STREAM a;"))
     assert engine.admin.topics["A_v3"].config["retention.ms"] == "-1"
