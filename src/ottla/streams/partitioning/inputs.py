@@ -33,6 +33,8 @@ class KeyedPart(Struct, frozen=True, kw_only=True, eq=False):
     keyed_topics: tuple[str, ...]
     """The inputs whose keys have state. The others are only merged with its results: their keys may be anywhere, but
     a further partition would be a task without changelogs."""
+    processor_topics: tuple[str, ...]
+    """Further inputs, which reach only the stores of processors. They are never repartitioned."""
     changelogs: tuple[str, ...]
     keyed_stores: Mapping[str, KeyedStore]
     """By changelog."""
@@ -44,16 +46,16 @@ class KeyedPart(Struct, frozen=True, kw_only=True, eq=False):
     def partition_count(self, existing: Mapping[str, int]) -> int:
         """Return how many partitions its state has, or will have. ``existing`` are those of the cluster's topics."""
         internal = (*self.targets, *self.changelogs, *(sink.topic for sink in self.repartitions))
-        counts = [existing[topic] for topic in internal if topic in existing]
+        counts = [existing[topic] for topic in (*self.processor_topics, *internal) if topic in existing]
         counts += [sink.partitions for sink in self.repartitions if sink.partitions]
-        return counts[0] if counts else max(existing[topic] for topic in self.sources)
+        return counts[0] if counts else max(existing[topic] for topic in self.keyed_topics or self.sources)
 
 
 def keyed_parts(topology: Topology) -> list[KeyedPart]:
     sinks = {sink.topic: sink for sink in topology.sinks() if sink.repartition}
     parts = []
     for part in topology.split():
-        keyed = [source for source in part.sources if any(node.needs_partitioned_keys for node in walk([source]))]
+        keyed = list(filter(_is_keyed, part.sources))
         inputs = keyed + [source for source in part.sources if part.stores and not _reaches_state(source)]
         sources = {topic: source for source in inputs for topic in source.topics if topic not in sinks}
         if sources:
@@ -65,6 +67,7 @@ def keyed_parts(topology: Topology) -> list[KeyedPart]:
                 KeyedPart(
                     sources=sources,
                     keyed_topics=tuple(topic for topic, source in sources.items() if source in keyed),
+                    processor_topics=tuple(topic for topic in part.topics if topic not in sources.keys() | sinks),
                     changelogs=changelogs,
                     targets=targets,
                     repartitions=tuple(met),
@@ -72,6 +75,10 @@ def keyed_parts(topology: Topology) -> list[KeyedPart]:
                 )
             )
     return parts
+
+
+def _is_keyed(source: Source) -> bool:
+    return any(node.needs_partitioned_keys for node in walk([source]))
 
 
 def _reaches_state(source: Source) -> bool:
@@ -95,7 +102,7 @@ def with_repartitioned(topology: Topology, placements: Mapping[str, Placement]) 
 
 
 def _forwarder(source: Source, topic: str, target: str, placement: Placement) -> Source:
-    build = partial(_ForwardInput, target, placement)
+    build = partial(_ForwardInput, target, placement, by_key=_is_keyed(source))
     sink = Sink(label="sink", build=build, topic=target, repartition=True, partitions=placement.count)
     return Source(
         label="source",
@@ -109,11 +116,12 @@ def _forwarder(source: Source, topic: str, target: str, placement: Placement) ->
 
 
 class _ForwardInput(Operator):
-    """Writes the input records of a batch as they were read."""
+    """Writes the input records of a batch as they were read. Unless they go by key, a partition's stay together."""
 
-    def __init__(self, topic: str, placement: Placement, context: Context, _: Forward) -> None:
+    def __init__(self, topic: str, placement: Placement, context: Context, _: Forward, *, by_key: bool) -> None:
         self._topic = topic
         self._placement = placement
+        self._by_key = by_key
         self._context = context
 
     def process(self, batch: Batch) -> None:
@@ -124,7 +132,10 @@ class _ForwardInput(Operator):
         indexes = _indexes_of(batch.offsets, records.offsets)
         values = with_origins(take(records.values, indexes), context.partition, batch.offsets)
         headers = records.headers and take(records.headers, indexes)
-        partitions = self._placement.partitions_of(batch.keys, context.partition)
+        if self._by_key:
+            partitions = self._placement.partitions_of(batch.keys, context.partition)
+        else:
+            partitions = [context.partition % self._placement.count] * len(indexes)
         context.outputs.append(
             Output(self._topic, batch.keys, values, batch.timestamps, headers, partitions=partitions)
         )

@@ -9,7 +9,7 @@ from zlib import crc32
 import pytest
 
 from ottla.client import GroupMember, OffsetAndMetadata, TopicPartition, murmur2
-from ottla.streams import App, Tumbling
+from ottla.streams import App, Processor, Tumbling
 from ottla.streams.batch import Input
 from ottla.streams.origins import Origins, with_origins
 from ottla.streams.partitioning import handover
@@ -132,3 +132,23 @@ def test_a_record_from_the_future_does_not_shift_the_forwarded_ones() -> None:
     task.add(Input("a", [b"k"] * 5, [b"a", b"b", b"c", b"d", b"e"], [1, 2, 3, 999, 4], [3, 5, 6, 8, 9], 10))
     forwarded = [value for count in (2, 3) for output in task.process(count) for value in output.values]
     assert forwarded == with_origins([b"a", b"b", b"c", b"e"], 1, [3, 5, 6, 9])
+
+
+def test_a_merged_input_takes_the_partition_count_of_the_state_and_keeps_each_partition_together() -> None:
+    app = App("shop", "127.0.0.1:1")
+    app.table("b", name="b").to_stream().merge(app.stream("a")).to("out")
+    (part,) = keyed_parts(app.topology)
+    assert part.partition_count({"a": 50, "b": 2}) == 2
+    topology = with_repartitioned(app.topology, {"a": Placement(part.sources["a"], 2, "default")})
+    task = Task(topology.split()[1], 3, {}, failed=lambda _: None)
+    task.add(Input("a", KEYS, KEYS, [0] * 50, list(range(50)), 50))
+    assert [output.partitions for output in task.process(50)] == [[1] * 50]
+
+
+def test_the_input_of_a_processors_store_decides_the_partition_count() -> None:
+    app = App("shop", "127.0.0.1:1")
+    app.stream("b").process(Processor, app.key_value_store("s", key=str, value=int)).merge(app.stream("a")).to("out")
+    (part,) = keyed_parts(app.topology)
+    assert list(part.sources) == ["a"]
+    assert part.partition_count({"a": 3, "b": 2}) == 2
+    assert part.partition_count({"a": 4, "b": 4, "shop-s-changelog": 2}) == 4, "so that the error advises a reset"

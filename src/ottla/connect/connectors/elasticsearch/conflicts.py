@@ -20,7 +20,10 @@ class Conflicts:
         self._ends: dict[TopicPartition, int] = {}
 
     def unexplained(self, batch: Sequence[Action], items: Sequence[Item]) -> list[Action]:
-        """Return the actions that were refused for a version beyond their partition's end, if it is still online."""
+        """Return the actions that were refused for a version beyond their partition's end, if it is still online.
+
+        Raises ``KafkaError`` if no broker answers. The task's next run then meets the same conflicts.
+        """
         suspects = [(action, item) for action, item in zip(batch, items, strict=True) if self._is_beyond(action, item)]
         ends = {
             TopicPartition(topic, number): end
