@@ -102,8 +102,11 @@ def flat(key: Any) -> Row:
 
 
 def closing_records(query: Query, source: Source) -> list[list[Record]]:
-    """Return records that match in every join: those for each closing time, or the rows of a table."""
-    times = query.closing_times[:1] if source.is_table else query.closing_times
+    """Return records that match in every join: those for each closing time, or the rows of a table.
+
+    Those are from the time 0, like its others: an early event can match them by a column that is not the key.
+    """
+    times = [0] if source.is_table and query.closing_times else query.closing_times
     return [[(key, [key, 1, "z"], time) for key in CLOSING_KEYS] for time in times]
 
 
