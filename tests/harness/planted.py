@@ -82,7 +82,7 @@ def accept_released_records() -> None:
     """A share group does not get a record again that was released, or whose consumer has died."""
     from ottla.shares.delivery.ledger import ShareLedger
 
-    ShareLedger._release = ShareLedger._give_up
+    ShareLedger._release = lambda ledger, part, **_: ledger._give_up(part)
 
 
 @bug

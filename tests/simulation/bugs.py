@@ -147,7 +147,7 @@ def load_uncommitted_records(patch: pytest.MonkeyPatch) -> None:
     """A history has records above the high watermark, which may be truncated."""
     from ottla.keys import history
 
-    patch.setattr(history, "is_pending", lambda *_: False)
+    patch.setattr(history, "_is_pending", lambda *_: False)
 
 
 @bug("isolate", assertion="wrong-history", table=ACCOUNT_BUGS)

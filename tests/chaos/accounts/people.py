@@ -30,6 +30,7 @@ class People:
 
     def __init__(self, store: EventStore[bytes]) -> None:
         self.erased: list[bytes] = []
+        self.violations: list[str] = []
         self._store = store
         self._keys = (b"person-%d@example.org" % number for number in itertools.count())
         self.present = [self._sign_up() for _ in range(PEOPLE_AT_ONCE)]
@@ -50,7 +51,8 @@ class People:
     def _erase(self, person: bytes) -> None:
         self._store.erase(person)
         self.erased.append(person)
-        assert self._store.load(person).events == []
+        if self._store.load(person).events:
+            self.violations.append(f"not-erased: {person!r} has events after its erasure")
 
 
 class PairWriter:

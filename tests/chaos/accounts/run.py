@@ -157,7 +157,7 @@ def run(directory: Path, *, kills: int, seed: int, launcher: Sequence[str] = ())
         for account, rows in scanned.items()
         if account not in people.erased
     }
-    return violations(journal, log) + differences, _count_outcomes(journal, log)
+    return violations(journal, log) + differences + people.violations, _count_outcomes(journal, log)
 
 
 def _open_writers(
