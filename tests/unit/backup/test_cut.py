@@ -204,6 +204,7 @@ def any_conditions(rng: Random) -> Conditions:
         pytest.param(9, id="compacted decision in an outage"),
         pytest.param(15, id="compacted decision that raises the epoch"),
         pytest.param(30, id="delayed decision with an unused partition"),
+        pytest.param(642923188, id="delayed decision after a hole, whose first marker seems older"),
         *(pytest.param(seed, marks=pytest.mark.soak) for seed in seeds.several(200)),
     ],
 )
