@@ -25,8 +25,8 @@ class SinkInput(Protocol):
         """Return None if the topic does not exist. Unlike ``extent``, this works while a partition is offline."""
         ...
 
-    def online_ends(self, topic: str) -> Mapping[int, int]:
-        """Return the high watermarks of the partitions that have a leader, without waiting for the others."""
+    def online_ends(self, topic: str) -> Mapping[int, int | None]:
+        """Return the high watermark of each partition, or None if it is offline. A missing topic has no partitions."""
         ...
 
     def tombstone_retention_ms(self, topic: str) -> int | None:

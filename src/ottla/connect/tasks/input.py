@@ -27,7 +27,7 @@ class TaskInput:
     def topic_id(self, topic: str) -> str | None:
         return self._topics.topic_id(topic)
 
-    def online_ends(self, topic: str) -> Mapping[int, int]:
+    def online_ends(self, topic: str) -> Mapping[int, int | None]:
         return self._topics.online_ends(topic)
 
     def tombstone_retention_ms(self, topic: str) -> int | None:

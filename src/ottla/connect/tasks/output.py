@@ -99,12 +99,13 @@ class KafkaTopics:
         metadata = self._metadata(topic)
         return None if metadata is None else str(metadata.topic_id)
 
-    def online_ends(self, topic: str) -> dict[int, int]:
+    def online_ends(self, topic: str) -> dict[int, int | None]:
         if (metadata := self._metadata(topic)) is None:
             return {}
         online = [TopicPartition(topic, number) for number, known in metadata.partitions.items() if known.leader >= 0]
         ends = self._started_admin().list_offsets(dict.fromkeys(online, "latest"))
-        return {place.partition: end.offset for place, end in ends.items() if not isinstance(end, KafkaError)}
+        found = {place.partition: end.offset for place, end in ends.items() if not isinstance(end, KafkaError)}
+        return {number: found.get(number) for number in metadata.partitions}
 
     def group_offsets(
         self, topics: Collection[str], groups: Collection[str] | None = None

@@ -212,11 +212,11 @@ def test_a_task_stays_failed_if_restarts_would_duplicate_documents(server: Stub)
 
 @pytest.mark.parametrize(
     ("answers", "dropped"),
-    [([{0: 10}], {}), ([{}, {0: 2}, {0: 3}], {"version conflict": 2})],
+    [([{0: 10}], {}), ([{0: None}, {0: 2}, {0: 3}], {"version conflict": 2})],
     ids=["a replay asks once", "the partition was offline"],
 )
 def test_a_conflict_is_a_loss_if_the_version_is_beyond_the_partitions_end(
-    server: Stub, answers: list[dict[int, int]], dropped: dict[str, int], monkeypatch: pytest.MonkeyPatch
+    server: Stub, answers: list[dict[int, int | None]], dropped: dict[str, int], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     topics = MemoryTopics()
     monkeypatch.setattr(topics, "online_ends", Mock(side_effect=answers))

@@ -55,7 +55,7 @@ def test_the_ends_of_online_partitions_are_known_while_another_is_offline() -> N
         assert (topics.online_ends("t"), topics.online_ends("missing")) == ({0: 1, 1: 0}, {})
         cluster.kill(offline)
         wait_until(lambda: admin.describe_topics(["t"])[0].partitions[1].leader < 0, seconds=30, what="no leader")
-        assert topics.online_ends("t") == {0: 1}
+        assert topics.online_ends("t") == {0: 1, 1: None}
         topics.release()
 
 

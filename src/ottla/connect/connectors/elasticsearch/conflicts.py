@@ -29,6 +29,7 @@ class Conflicts:
             TopicPartition(topic, number): end
             for topic in {action.record.topic_partition.topic for action, _ in suspects}
             for number, end in self._context.input.online_ends(topic).items()
+            if end is not None
         }
         self._ends.update(ends)
         return [

@@ -48,7 +48,7 @@ def _ends_before(topic: str, positions: Collection[Position], topics: SinkInput,
         extent = topics.extent(topic)
         return extent is not None and any(extent.ends.get(each.partition, 0) < each.end for each in positions)
     ends = topics.online_ends(topic)
-    return any(ends[each.partition] < each.end for each in positions if each.partition in ends)
+    return bool(ends) and any((end := ends.get(each.partition, 0)) is not None and end < each.end for each in positions)
 
 
 def may_differ(copy: str, *, keep: str, refill: str = "empty or drop the table") -> str:
