@@ -224,6 +224,25 @@ def test_a_cut_is_exact_or_says_why_not(seed: int) -> None:
         is_exact(cluster, target, conditions.skew_ms)
 
 
+@pytest.mark.parametrize("seed", [7, 10, *(pytest.param(seed, marks=pytest.mark.soak) for seed in seeds.several(200))])
+def test_a_moment_at_which_the_compacted_part_of_the_transaction_log_ends(seed: int) -> None:
+    rng = Random(seed)
+    skew_ms, pause_ms = rng.choice([5, 40]), rng.choice([2000, 8000])
+    has_unused = rng.random() < 0.5
+    conditions = Conditions(skew_ms=skew_ms, pause_ms=pause_ms, raise_epochs=False, unused_partitions=has_unused)
+    cluster, _ = simulate(seed, conditions, interval_ms=pause_ms)
+    records = sorted(
+        (read_header(batch).max_timestamp, partition, offset)
+        for partition in DECISIONS
+        for offset, batch in enumerate(cluster.logs[partition])
+    )
+    for timestamp, partition, offset in records[-40:]:
+        compact(cluster.logs[partition], offset + 1)
+        moment_ms = timestamp + rng.randint(-skew_ms, 10)
+        if cluster.points[0].cut_ms < moment_ms <= cluster.points[-1].moment_ms:
+            is_exact(cluster, choose_target(cluster.points, moment_ms), skew_ms)
+
+
 def test_commits_without_decisions_take_linear_work() -> None:
     cluster, _ = simulate(1, Conditions(raise_epochs=True), interval_ms=1000)
     target = choose_target(cluster.points[-1:], START_MS + 100)

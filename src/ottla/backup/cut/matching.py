@@ -11,7 +11,9 @@ completed::
 The leader's clock may differ from the coordinator's. An alignment is possible if one skew puts every marker into the
 interval of its decision, and the possible alignment with the least skew is taken. That is the right one if the skew is
 less than half the pause between two commits. With more skew, irregular commits rule out the wrong ones.
-That all markers precede the known decisions is an alignment too, and competes with the others.
+
+That all markers precede the known decisions is an alignment too. It rules out no other one: the history can start just
+before its first decision, so the smallest skew makes that decision's marker seem older.
 """
 
 from collections.abc import Sequence
@@ -80,8 +82,9 @@ def match_decisions(commits: Sequence[Commit], history: History) -> list[Decisio
     for index in sorted(_possible_last(commits[-1], decisions), key=distances.__getitem__):
         if distances[index] > skew_max:
             break
-        alignment = _Alignment(distances[index], []) if index == _BEFORE_HISTORY else _align(commits, history, index)
-        if alignment is not None:
+        if index == _BEFORE_HISTORY:
+            possible.append(_Alignment(distances[index], []))
+        elif alignment := _align(commits, history, index):
             possible.append(alignment)
             skew_max = min(skew_max, alignment.skew * _CLEAR_LEAD)
     candidates = [alignment for alignment in possible if alignment.skew <= skew_max]

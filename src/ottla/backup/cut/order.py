@@ -75,24 +75,16 @@ def _positions(commits: list[Commit], history: History, target: Target) -> list[
     if not is_last_late:
         return positions
     previous = Match(timely[-1], matched[0]) if matched else None
-    unmatched = timely[-1] if timely and not matched else None
-    late = _late_position(commits[-1], previous, unmatched, history, target)
+    late = _late_position(commits[-1], previous, history, target)
     return None if late is None else [*positions, late]
 
 
-def _late_position(
-    commit: Commit, previous: Match | None, unmatched: Commit | None, history: History, target: Target
-) -> int | None:
-    """Return the position of a marker beyond the horizon. It matters only if an outage or the like has delayed it.
-
-    The commit before it is ``previous`` if that has a decision, and ``unmatched`` if it seems to precede the history.
-    """
+def _late_position(commit: Commit, previous: Match | None, history: History, target: Target) -> int | None:
+    """Return the position of a marker beyond the horizon. It matters only if an outage or the like has delayed it."""
     previous_offset = previous.decision.offset if previous else BEFORE_DECISIONS
     halfway_ms = target.moment_ms + HORIZON_MS // 2
     for decision in history.decisions:
         if decision.offset > previous_offset and decision.prepared_ms <= halfway_ms < decision.completed_ms:
-            if unmatched is not None and unmatched.marker.timestamp + SKEW_MS_MAX >= decision.prepared_ms:
-                return None  # If the leader's clock is behind, that is this decision's marker. No match gives the skew.
             is_delayed = is_commit_of(decision, commit, previous)
             if is_delayed is None:
                 return None
