@@ -76,10 +76,17 @@ class Accounts:
     def close(self) -> None:
         self._producer.close()
 
-    def _is_clean(self) -> bool:
+    def is_cleaner_done(self) -> bool:
+        """Return True if each rolling key has at most one record before that in the active segment."""
+        keys = [int(key[1:]) for key in self._keys()]
+        return all(keys.count(key) <= 2 for key in ROLLING_KEYS)
+
+    def _keys(self) -> list[bytes]:
         with Consumer(self.address, isolation_level="read_committed") as consumer:
-            batches = list(consumer.read_ranges([self.topic]))
-        keys = [key for batch in batches for key in batch.keys.to_list() if int(key[1:]) not in ROLLING_KEYS]
+            return [key for batch in consumer.read_ranges([self.topic]) for key in batch.keys.to_list()]
+
+    def _is_clean(self) -> bool:
+        keys = [key for key in self._keys() if int(key[1:]) not in ROLLING_KEYS]
         return len(keys) == (len(self.states[-1]) - len(ROLLING_KEYS) if self._has_expiry else len(set(keys)))
 
 
@@ -165,6 +172,7 @@ def test_scans_of_one_statement_end_at_the_same_offsets(address):
         accounts.update(range(10))
         accounts.update(range(5))
         accounts.clean()
+        wait_until(accounts.is_cleaner_done)  # A new gap would move the end between two runs.
         topic = accounts.topic
         counts = f"(SELECT count(DISTINCT _key) FROM {topic}), (SELECT count(*) FROM latest.{topic})"
         last = f"(SELECT max(n) FROM {topic} WHERE _offset > 9), (SELECT max(n) FROM {topic})"
