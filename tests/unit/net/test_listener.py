@@ -4,6 +4,7 @@ import asyncio
 import errno
 import socket
 import sys
+from types import SimpleNamespace
 from typing import Any
 
 import pytest
@@ -62,8 +63,8 @@ def test_every_interface_means_those_of_the_protocols_that_the_host_has(
 ) -> None:
     stand = type("Host", (Stand,), {"missing": missing, "refused_by": refused_by, "bound": []})
     both = [(socket.AF_INET, 1, 6, "", ("0.0.0.0", 0)), (socket.AF_INET6, 1, 6, "", ("::", 0, 0, 0))]
-    monkeypatch.setattr("ottla.net.listener.socket.getaddrinfo", lambda *_, **__: both)
-    monkeypatch.setattr("ottla.net.listener.socket.socket", stand)
+    module = vars(socket) | {"getaddrinfo": lambda *_, **__: both, "socket": stand}
+    monkeypatch.setattr("ottla.net.listener.socket", SimpleNamespace(**module))
     listener = Listener(serve=lambda *_: None, spawn=lambda *_: None, limits=LIMITS)
     listener.bind("", 0)
     assert (listener.port, [address[0] for _, address in stand.bound]) == (40_000, [present])

@@ -1,11 +1,14 @@
 """Timers with the same interval come to fire together, and none fires late or much more often.
 Covers: runtime/futures."""
 
-from unittest.mock import Mock, patch
+import asyncio
+from unittest.mock import Mock
 
+import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
+from harness.patches import patch_in_thread
 from ottla.runtime.futures import EARLY_SECONDS, SLACK, coalesced
 
 
@@ -16,7 +19,9 @@ from ottla.runtime.futures import EARLY_SECONDS, SLACK, coalesced
 )
 def test_waits_come_to_end_at_multiples_of_the_interval(now: float, seconds: float, delays: list[float]) -> None:
     for number, delay in enumerate(delays):
-        with patch("asyncio.get_running_loop", return_value=Mock(time=Mock(return_value=now))):
+        loop = Mock(time=Mock(return_value=now))
+        with pytest.MonkeyPatch.context() as monkeypatch:
+            patch_in_thread(monkeypatch, asyncio, "get_running_loop", Mock(return_value=loop))
             wait = coalesced(seconds)
         assert (1 - SLACK) * seconds <= wait <= seconds
         now += wait

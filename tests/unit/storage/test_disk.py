@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from harness.patches import patch_in_thread
 from ottla.storage.disk import Disk
 
 TRY_AS_JAVA = """
@@ -46,8 +47,8 @@ def one_kind_of_lock(monkeypatch: pytest.MonkeyPatch) -> None:
             raise BlockingIOError(errno.EAGAIN, "Resource temporarily unavailable")
         lockf(fd, operation)
 
-    monkeypatch.setattr(fcntl, "flock", flock_seen)
-    monkeypatch.setattr(fcntl, "lockf", lockf_seeing)
+    patch_in_thread(monkeypatch, fcntl, "flock", flock_seen)
+    patch_in_thread(monkeypatch, fcntl, "lockf", lockf_seeing)
 
 
 @pytest.mark.usefixtures("one_kind_of_lock")
@@ -73,8 +74,8 @@ def test_without_fdatasync_the_drive_is_told_to_write(
     calls: list[str] = []
     monkeypatch.delattr(os, "fdatasync")
     monkeypatch.setattr(fcntl, "F_FULLFSYNC", 51, raising=False)
-    monkeypatch.setattr(fcntl, "fcntl", lambda _fd, command: calls.append(f"fcntl {command}"))
-    monkeypatch.setattr(os, "fsync", lambda _fd: calls.append("fsync"))
+    patch_in_thread(monkeypatch, fcntl, "fcntl", lambda _fd, command: calls.append(f"fcntl {command}"))
+    patch_in_thread(monkeypatch, os, "fsync", lambda _fd: calls.append("fsync"))
     disk = Disk()
     disk.replace_file(f"{tmp_path}/a", b"1", durable=True)
     fd = disk.open(f"{tmp_path}/a")
@@ -85,7 +86,7 @@ def test_without_fdatasync_the_drive_is_told_to_write(
         raise OSError(errno.ENOTSUP, "Operation not supported")
 
     # A network file system has no drive's cache.
-    monkeypatch.setattr(fcntl, "fcntl", refuse)
+    patch_in_thread(monkeypatch, fcntl, "fcntl", refuse)
     disk.sync_data(fd)
     assert calls[3:] == ["fsync"]
     disk.close(fd)

@@ -16,6 +16,7 @@ from typing import Any
 import lmdb
 import pytest
 
+from harness.patches import patch_in_thread
 from ottla.formats.serdes import serde_of
 from ottla.streams import App, RecordError, StateError, directories
 from ottla.streams.directories import StateDirectory
@@ -189,7 +190,7 @@ def test_state_that_is_older_than_deletions_are_remembered_is_rebuilt(
     retention_ms: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     now = 1_000_000.0
-    monkeypatch.setattr(disk.time, "time", lambda: now)
+    patch_in_thread(monkeypatch, disk.time, "time", lambda: now)
     backend = DirectoryBackend(tmp_path)
     backend.begin("topic", 0, 0, retention_ms)
     backend.write({b"a": (b"1", 1)}, 10)

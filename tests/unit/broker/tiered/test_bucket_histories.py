@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from harness.patches import patch_in_thread
 from harness.tiered_histories import PARTITION, RECORD_BYTES, History
 from ottla.broker.tiered.jobs import Jobs
 from ottla.broker.tiered.parts import lineage_of
@@ -26,7 +27,7 @@ def _without_threads_and_timers(monkeypatch: pytest.MonkeyPatch, caplog: pytest.
     async def call(function: Callable[..., Any], *arguments: object) -> Any:
         return function(*arguments)
 
-    monkeypatch.setattr(asyncio, "to_thread", call)
+    patch_in_thread(monkeypatch, asyncio, "to_thread", call)
     monkeypatch.setattr(Jobs, "_back_off", lambda *_: asyncio.sleep(0))
     monkeypatch.setattr("ottla.runtime.slicing.SLICE_SECONDS", 3600)
     caplog.set_level(logging.ERROR, "ottla")

@@ -14,7 +14,7 @@ from ottla.sql.formats.schemas import Schemas
 def test_all_queries_of_a_process_take_short_steps_after_a_pull_query(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(QueryListener, "_pulled_at", -inf)
     listener = QueryListener(Mock(), Schemas(None), (), Mock())
-    with patch("time.monotonic", return_value=50.0):
+    with patch("ottla.sql.execution.query_listener.time", monotonic=lambda: 50.0):
         assert listener.step_seconds_max() == inf
         QueryListener.expect_pull_queries()
         assert listener.step_seconds_max() == SHORT_STEP_SECONDS

@@ -6,6 +6,7 @@ from typing import Any
 
 import pytest
 
+from harness.patches import patch_in_thread
 from ottla.client import ConfigError
 from ottla.streams import App, Record, SinkError, TestDriver, TopologyError, UnavailableError
 from ottla.streams.batch import Input
@@ -85,8 +86,8 @@ def test_a_batch_is_delivered_when_its_first_record_has_waited() -> None:
 
 def test_a_commit_waits_for_the_current_batch_but_not_for_later_ones(monkeypatch: pytest.MonkeyPatch) -> None:
     now = 0
-    monkeypatch.setattr(time, "monotonic", lambda: now)
-    monkeypatch.setattr(time, "time_ns", lambda: now * 10**9)
+    patch_in_thread(monkeypatch, time, "monotonic", lambda: now)
+    patch_in_thread(monkeypatch, time, "time_ns", lambda: now * 10**9)
     task, schedule = task_of([], wall_clock_ms), CommitSchedule(5_000, 60_000)
     schedule.restart()
     feed(task, 1)

@@ -111,6 +111,6 @@ async def test_the_commit_interval_begins_when_a_commit_has_ended() -> None:
 def test_the_commit_interval_can_grow_with_a_backlog(backlog_ms: int, caught_up: bool, seconds: float) -> None:
     worker, _ = joined_worker(Pacing(backlog_commit_interval_ms=backlog_ms))
     worker._running[0, 0] = Mock(has_backlog=lambda: not caught_up)
-    with patch("time.monotonic", return_value=50.0):
+    with patch("ottla.streams.runtime.commit_schedule.time", monotonic=lambda: 50.0):
         worker._commits.restart()
         assert worker._seconds_to_commit() == pytest.approx(seconds)
