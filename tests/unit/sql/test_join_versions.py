@@ -239,7 +239,15 @@ def test_a_table_that_a_join_has_computed_is_ordered_by_offset_until_its_topic_i
     assert not log.catalog.combines_rows("J")
 
 
-@pytest.mark.parametrize(("options", "grace_ms"), [("", 1000), ("TIMESTAMP='id',", 1000), ("", 3)])
+RETURNS_TO_A_ZONE = (
+    [(10, "b"), (8, None), (1, "c"), (10, "c"), (5, "b")],
+    [(8, "b"), (8, "c"), (5, None), (10, "b"), (6, "b")],
+)
+"""Times and zones of a row. It leaves b at 8, an older change replaces that, and the last one puts it in b until 10."""
+
+
+@pytest.mark.parametrize("options", ["", "TIMESTAMP='id',"])
+@pytest.mark.parametrize("grace_ms", [1000, 3])
 def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: str, grace_ms: int) -> None:
     """Also with equal timestamps, deletions without an event time, and changes that are older than the versions."""
     log = CommandLog(SOURCES.replace("'t',", f"'t', {options}"))
@@ -249,16 +257,16 @@ def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: s
         f"CREATE STREAM p AS {BY_KEY.replace(' FROM s LEFT', ', x.zone AS zone FROM s')};", {JOIN_GRACE: str(grace_ms)}
     )
     random = Random(seeds.seed())
-    for _ in range(10):
+    generated = [[(random.randrange(1, 12), random.choice([*"abca", None])) for _ in range(10)] for _ in range(10)]
+    for changes in (*RETURNS_TO_A_ZONE, *generated):
         outputs: list[list[Output]] = [[], []]
         runs = [
             LocalRun(topology_of(query, "join"), 1, written.append)
             for query, written in zip(log.catalog.queries.values(), outputs, strict=True)
         ]
         # The first change precedes all events, and the last one fixes the time from which versions are kept.
-        for time in (0, *random.choices(range(1, 12), k=10), 12):
-            row = json.dumps({"id": time, "zone": random.choice("abc")}).encode()
-            value = None if 0 < time < 12 and random.random() < 0.2 else row
+        for time, zone in ((0, "a"), *changes, (12, random.choice("abc"))):
+            value = None if zone is None else json.dumps({"id": time, "zone": zone}).encode()
             for run in runs:
                 run.send("t", b"k", value, time)
         for run, time, key in product(runs, range(max(0, 12 - 2 * grace_ms), 14), (b"a", b"b", b"c", b"k")):

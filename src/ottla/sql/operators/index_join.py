@@ -250,11 +250,11 @@ class _Index:
 
     def _write_version(self, history: History, change: _Change) -> None:
         primary_key, _, *mark = INTERNAL.deserialize(change.entry)
-        is_correction = bool(mark)
-        if is_correction and not change.is_deletion and change.timestamp < history.start:
+        until = mark[0] if mark else None
+        if until is not None and not change.is_deletion and change.timestamp < history.start:
             return  # The deletion that has ended this version may have expired.
         entry = None if change.is_deletion else change.entry
-        history.write(_key(change, primary_key), entry, change.timestamp, is_correction=is_correction)
+        history.write(_key(change, primary_key), entry, change.timestamp, until=until)
 
     def has_versions_at(self, timestamp: int) -> bool:
         return self.history is not None and timestamp >= self.history.start

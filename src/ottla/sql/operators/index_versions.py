@@ -8,8 +8,9 @@ history of its compared value, and tells each group from when to when the row be
     group b             inserted at 20
     group c             corrections: inserted at 15, deleted at 20
 
-The records are ``GroupChange`` pairs of entries. An entry has the primary key and the row, and in a *correction* a
-third element. A correction adds an earlier version. Any other record replaces all versions from its time on.
+The records are ``GroupChange`` pairs of entries. An entry has the primary key and the row, and in a *correction* the
+time of the row's next version. A correction replaces the group's versions up to that time. Any other record replaces
+all versions from its time on.
 """
 
 from collections.abc import Callable, Sequence
@@ -55,7 +56,7 @@ class RegroupVersions(Operator):
         (previous,) = history.values_at(key, [timestamp])
         later = history.versions_after(key, timestamp)
         is_current = history.write(key, group, timestamp)
-        mark = () if is_current else (True,)
+        mark = () if is_current else (min(later),)
         deletion = (None, INTERNAL.serialize((primary_key, None, *mark)))
         # The history lacks the rows that the query has read before it had one.
         left = [previous, *later.values(), self._group_of(old_row)] if is_current else [previous]

@@ -84,15 +84,18 @@ class History:
         """The time from which only current rows are valid."""
         return self._processor_metadata.get(self._end_key, -1)
 
-    def write(self, key: bytes, value: bytes | None, timestamp: int, *, is_correction: bool = False) -> bool:
+    def write(self, key: bytes, value: bytes | None, timestamp: int, *, until: int | None = None) -> bool:
         """Apply a change of the table; None deletes the row. Return False if it has become an earlier version.
 
-        A correction never replaces a newer change.
+        With ``until``, the change replaces the earlier versions up to that time, and never a newer row.
         """
         if self._pruning.credit >= _PRUNED_AT_ONCE:
             self._remove_expired()
         if timestamp > self.stream_time:
             self._processor_metadata[self._time_key] = timestamp
+        is_correction = until is not None
+        if until is not None and timestamp < until:
+            self._forget_after(key, timestamp, until)
         latest, latest_at = self._rows.read(key)
         if latest is None and timestamp < self.end:
             _, latest_at = next(self._earlier(key, self.end), NO_CHANGE)
@@ -169,8 +172,9 @@ class History:
             self._processor_metadata[self._end_key] = until
         self._pruning.count_version()
 
-    def _forget_after(self, key: bytes, timestamp: int) -> None:
-        for local_key, _, _ in list(self._versions.scan(key_prefix(key), versions_from(key, timestamp))):
+    def _forget_after(self, key: bytes, timestamp: int, until: int | None = None) -> None:
+        newest = key_prefix(key) if until is None else versions_from(key, until - 1)
+        for local_key, _, _ in list(self._versions.scan(newest, versions_from(key, timestamp))):
             self._versions.delete(local_key, timestamp)
 
     def _remove_expired(self) -> None:
