@@ -167,11 +167,11 @@ def test_a_wrong_annotation_costs_no_job_and_a_malformed_job_is_rejected(queue: 
         process.communicate(timeout=60)
     assert "gave up" not in queue.text("log")
     assert re.search("all jobs are failing.*the value is not a valid int", queue.text("log"))
-    queue.send(b"\xff", "six")
     with queue.worker("handlers:blocking", *options):
-        queue.wait_for("log", "at offset 5 after attempt 1 (RejectRecord: the value is not a valid str")
         for word in words:
             queue.wait_for("begun", word)
+        queue.send(b"\xff", "six")  # Only now is it certain that the annotation is right.
+        queue.wait_for("log", "at offset 5 after attempt 1 (RejectRecord: the value is not a valid str")
 
 
 @pytest.mark.parametrize("options", [[], ["--processes=1"]], ids=["threads", "processes"])
