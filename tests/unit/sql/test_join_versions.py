@@ -249,7 +249,7 @@ RETURNS_TO_A_ZONE = (
 @pytest.mark.parametrize("options", ["", "TIMESTAMP='id',"])
 @pytest.mark.parametrize("grace_ms", [1000, 3])
 def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: str, grace_ms: int) -> None:
-    """Also with equal timestamps, deletions without an event time, and changes that are older than the versions."""
+    """Also with NULL, equal timestamps, deletions without an event time, and changes older than the versions."""
     log = CommandLog(SOURCES.replace("'t',", f"'t', {options}"))
     select = "SELECT s.k, s.id AS a, x.id AS b, AS_VALUE(s.k) AS zone FROM s JOIN t x ON s.k = x.zone"
     log.run(f"CREATE STREAM o AS {select};", {JOIN_GRACE: str(grace_ms)})
@@ -257,7 +257,7 @@ def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: s
         f"CREATE STREAM p AS {BY_KEY.replace(' FROM s LEFT', ', x.zone AS zone FROM s')};", {JOIN_GRACE: str(grace_ms)}
     )
     random = Random(seeds.seed())
-    generated = [[(random.randrange(1, 12), random.choice([*"abca", None])) for _ in range(10)] for _ in range(10)]
+    generated = [[(random.randrange(1, 12), random.choice([*"abc", "", None])) for _ in range(10)] for _ in range(10)]
     for changes in (*RETURNS_TO_A_ZONE, *generated):
         outputs: list[list[Output]] = [[], []]
         runs = [
@@ -266,13 +266,13 @@ def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: s
         ]
         # The first change precedes all events, and the last one fixes the time from which versions are kept.
         for time, zone in ((0, "a"), *changes, (12, random.choice("abc"))):
-            value = None if zone is None else json.dumps({"id": time, "zone": zone}).encode()
+            value = None if zone is None else json.dumps({"id": time, "zone": zone or None}).encode()
             for run in runs:
                 run.send("t", b"k", value, time)
         for run, time, key in product(runs, range(max(0, 12 - 2 * grace_ms), 14), (b"a", b"b", b"c", b"k")):
             run.send("s", key, b'{"id": %d}' % time, time)
         by_zone, by_key = ([value for output in written for value in output.values] for written in outputs)
-        assert by_zone == by_key
+        assert by_zone == [row for row in by_key if json.loads(row)["ZONE"] is not None]
 
 
 def test_over_gives_an_event_the_total_of_rows_that_are_out_of_order() -> None:

@@ -14,7 +14,7 @@ all versions from its time on.
 """
 
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
 from ottla.formats.serdes import Serde
 from ottla.sql.formats.internal import INTERNAL
@@ -27,6 +27,7 @@ from ottla.streams.stores.history import History, HistorySpec
 Row = Sequence[Any]
 _Move = tuple[Row | None, tuple[GroupChange, int]]
 """A group, its change, and the time of that."""
+_NULL: Final = INTERNAL.serialize(None)
 
 
 class RegroupVersions(Operator):
@@ -60,16 +61,21 @@ class RegroupVersions(Operator):
         deletion = (None, INTERNAL.serialize((primary_key, None, *mark)))
         # The history lacks the rows that the query has read before it had one.
         left = [previous, *later.values(), self._group_of(old_row)] if is_current else [previous]
-        moves = [self._move(other, deletion, timestamp) for other in dict.fromkeys(left) if other not in (None, group)]
+        left = [other for other in dict.fromkeys(left) if other not in (None, _NULL, group)]
+        moves = [self._move(other, deletion, timestamp) for other in left]
         if row is not None:
             moves.append(self._move(group, (INTERNAL.serialize((primary_key, row, *mark)), None), timestamp))
-        if not is_current and group is not None and later[min(later)] != group:
+        if not is_current and group not in (None, _NULL) and later[min(later)] != group:
             moves.append(self._move(group, deletion, min(later)))
         return moves
 
     def _group_of(self, row: Row | None) -> bytes | None:
-        value = None if row is None else self._value_of(row)
-        return None if value is None or value[0] is None else self._key.serialize(value)
+        """Return the value for the history, where None is a deletion. A row with NULL keeps its event time."""
+        if row is None:
+            return None
+        value = self._value_of(row)
+        return INTERNAL.serialize(None if value[0] is None else self._key.serialize(value))
 
     def _move(self, group: bytes | None, change: GroupChange, timestamp: int) -> _Move:
-        return None if group is None else self._key.deserialize(group), (change, timestamp)
+        key = None if group is None else INTERNAL.deserialize(group)
+        return None if key is None else self._key.deserialize(key), (change, timestamp)
