@@ -225,7 +225,7 @@ def test_a_cut_is_exact_or_says_why_not(seed: int) -> None:
 
 
 @pytest.mark.parametrize("seed", [7, 10, *(pytest.param(seed, marks=pytest.mark.soak) for seed in seeds.several(200))])
-def test_a_moment_at_which_the_compacted_part_of_the_transaction_log_ends(seed: int) -> None:
+def test_nothing_is_split_where_the_compacted_part_of_the_transaction_log_ends(seed: int) -> None:
     rng = Random(seed)
     skew_ms, pause_ms = rng.choice([5, 40]), rng.choice([2000, 8000])
     has_unused = rng.random() < 0.5
@@ -241,6 +241,15 @@ def test_a_moment_at_which_the_compacted_part_of_the_transaction_log_ends(seed: 
         moment_ms = timestamp + rng.randint(-skew_ms, 10)
         if cluster.points[0].cut_ms < moment_ms <= cluster.points[-1].moment_ms:
             is_exact(cluster, choose_target(cluster.points, moment_ms), skew_ms)
+        is_exact(cluster, choose_target(cluster.points, None), skew_ms)
+
+
+def test_a_restore_point_just_after_the_compacted_part_of_the_transaction_log_is_exact() -> None:
+    cluster, (_, target, *_) = simulate(59, Conditions(pause_ms=2000, raise_epochs=False), interval_ms=6000)
+    for partition in DECISIONS:
+        log = cluster.logs[partition]
+        compact(log, sum(read_header(batch).max_timestamp < target.moment_ms - 200 for batch in log))
+    check(cluster, target, 0)
 
 
 def test_commits_without_decisions_take_linear_work() -> None:

@@ -13,7 +13,7 @@ interval of its decision, and the possible alignment with the least skew is take
 less than half the pause between two commits. With more skew, irregular commits rule out the wrong ones.
 
 That all markers precede the known decisions is an alignment too. It rules out no other one: the history can start just
-before its first decision, so the smallest skew makes that decision's marker seem older.
+before its first decision, so even a tiny skew can make that decision's marker seem older.
 """
 
 from collections.abc import Sequence

@@ -46,6 +46,10 @@ def rank_commits(commits: Sequence[Commit], history: History, target: Target) ->
             for decision in history.decisions
             if decision.producer_epoch == epoch and not decision.raised_epoch and partition in decision.partitions
         ]
+        last = sequence[-1].marker
+        if target.interval is None and last.offset < target.floors[partition] and last.timestamp <= history.start_ms:
+            # The clocks cannot tell, but the restore point waited for the transactions of the markers below its cut.
+            own = [decision for decision in own if decision.is_copied]
         positions = _positions(sequence, History(own, history.start_ms), target)
         for index, commit in enumerate(sequence):
             ranks[commit] = None if positions is None else Rank(epoch, positions[index])
