@@ -246,33 +246,53 @@ RETURNS_TO_A_ZONE = (
 """Times and zones of a row. It leaves b at 8, an older change replaces that, and the last one puts it in b until 10."""
 
 
+def versions_after(
+    changes: Sequence[tuple[int, str | None]], grace_ms: int, *, has_timestamp_column: bool
+) -> dict[int, str | None]:
+    """Return a row's zones by time, as docs/reference/sql.md#joins-with-a-table orders them. None is a deletion."""
+    versions: dict[int, str | None] = {}
+    newest = 0
+    for time, zone in changes:
+        newest = max(newest, time)
+        meets_deletion = zone is None or versions.get(max(versions, default=0)) is None
+        if time < newest - 2 * grace_ms or (has_timestamp_column and meets_deletion):
+            versions = {since: earlier for since, earlier in versions.items() if since < time}
+        versions[time] = zone
+    return versions
+
+
+@pytest.mark.parametrize("column", ["k", "zone"])
 @pytest.mark.parametrize("options", ["", "TIMESTAMP='id',"])
-@pytest.mark.parametrize("grace_ms", [1000, 3])
-def test_a_row_has_one_value_at_each_time_in_a_join_on_another_column(options: str, grace_ms: int) -> None:
+@pytest.mark.parametrize(("grace_ms", "prunes"), [(1000, False), (3, False), (3, True)])
+def test_a_row_has_one_value_at_each_time(
+    column: str, options: str, grace_ms: int, prunes: bool, monkeypatch: pytest.MonkeyPatch
+) -> None:
     """Also with NULL, equal timestamps, deletions without an event time, and changes older than the versions."""
+    if prunes:
+        monkeypatch.setattr("ottla.streams.stores.history._PRUNED_AT_ONCE", 1)
     log = CommandLog(SOURCES.replace("'t',", f"'t', {options}"))
-    select = "SELECT s.k, s.id AS a, x.id AS b, AS_VALUE(s.k) AS zone FROM s JOIN t x ON s.k = x.zone"
+    select = f"SELECT s.k, s.id AS a, x.id AS b, AS_VALUE(x.zone) AS zone FROM s JOIN t x ON s.k = x.{column}"
     log.run(f"CREATE STREAM o AS {select};", {JOIN_GRACE: str(grace_ms)})
-    log.run(
-        f"CREATE STREAM p AS {BY_KEY.replace(' FROM s LEFT', ', x.zone AS zone FROM s')};", {JOIN_GRACE: str(grace_ms)}
-    )
+    (query,) = log.catalog.queries.values()
     random = Random(seeds.seed())
     generated = [[(random.randrange(1, 12), random.choice([*"abc", "", None])) for _ in range(10)] for _ in range(10)]
-    for changes in (*RETURNS_TO_A_ZONE, *generated):
-        outputs: list[list[Output]] = [[], []]
-        runs = [
-            LocalRun(topology_of(query, "join"), 1, written.append)
-            for query, written in zip(log.catalog.queries.values(), outputs, strict=True)
-        ]
+    for drawn in (*RETURNS_TO_A_ZONE, *generated):
+        outputs: list[Output] = []
+        run = LocalRun(topology_of(query, "join"), 1, outputs.append)
         # The first change precedes all events, and the last one fixes the time from which versions are kept.
-        for time, zone in ((0, "a"), *changes, (12, random.choice("abc"))):
-            value = None if zone is None else json.dumps({"id": time, "zone": zone or None}).encode()
-            for run in runs:
-                run.send("t", b"k", value, time)
-        for run, time, key in product(runs, range(max(0, 12 - 2 * grace_ms), 14), (b"a", b"b", b"c", b"k")):
-            run.send("s", key, b'{"id": %d}' % time, time)
-        by_zone, by_key = ([value for output in written for value in output.values] for written in outputs)
-        assert by_zone == [row for row in by_key if json.loads(row)["ZONE"] is not None]
+        changes = [(0, "a"), *drawn, (12, random.choice("abc"))]
+        for time, zone in changes:
+            run.send("t", b"k", None if zone is None else json.dumps({"id": time, "zone": zone or None}).encode(), time)
+        versions = versions_after(changes, grace_ms, has_timestamp_column=bool(options))
+        times = range(max(0, 12 - 2 * grace_ms), 14)
+        expected = []
+        # A row whose deletion has expired is a new one. It would count as loaded ahead of events in ascending order.
+        for time, key in product(reversed(times) if prunes else times, "abck"):
+            run.send("s", key.encode(), b'{"id": %d}' % time, time)
+            since = max(since for since in versions if since <= time)
+            if versions[since] is not None and key == (versions[since] if column == "zone" else "k"):
+                expected.append({"A": time, "B": since, "ZONE": versions[since] or None})
+        assert [json.loads(value or b"") for output in outputs for value in output.values] == expected, changes
 
 
 def test_over_gives_an_event_the_total_of_rows_that_are_out_of_order() -> None:
