@@ -2,7 +2,7 @@
 
 import json
 import math
-from contextlib import redirect_stdout
+from contextlib import nullcontext, redirect_stdout
 from io import BytesIO, TextIOWrapper
 from random import Random
 from unittest.mock import Mock
@@ -13,7 +13,8 @@ import pytest
 
 from analytics.logs import START_MS, Entry, fetched_offsets, moment, numbered, send, wait_stable, write
 from harness import seeds
-from ottla.analytics import BadRecordError, connect
+from ottla.analytics import AnalyticsError, BadRecordError, connect
+from ottla.analytics.database import RELEASE
 from ottla.analytics.engines import uses_private_interfaces
 from ottla.cli.query.runner import _print
 from ottla.client.sync import Admin, Producer
@@ -39,7 +40,9 @@ def random_condition(random: Random, depth: int) -> str:
     }
     column = random.choice([*constants, "_timestamp"])
     forms = ["= {}", "!= {}", "< {}", "<= {}", "> {}", ">= {}", "BETWEEN {} AND {}", "IN ({}, {})", "NOT IN ({}, {})"]
-    return f"{column} {random.choice(forms).format(*random.sample(constants[column], 2))}"
+    condition = f"{column} {random.choice(forms).format(*random.sample(constants[column], 2))}"
+    is_refused = RELEASE < (2, 0) and " IN " in condition and "infinity" in condition
+    return random_condition(random, 0) if is_refused else condition
 
 
 @pytest.mark.parametrize("count", [40, pytest.param(500, marks=pytest.mark.soak)])
@@ -69,6 +72,17 @@ def test_generated_conditions_equal_a_native_table(bootstrap, make_topic, count,
             columns = ", ".join(random.sample(list(rows[0]), random.randint(1, 4)))
             text = f"SELECT {columns} FROM {topic} WHERE {random_condition(random, 2)} ORDER BY ALL"
             assert connection.sql(text).fetchall() == native.sql(text).fetchall(), text
+
+
+def test_only_duckdb_1_refuses_an_infinite_time_in_a_list(bootstrap, make_topic, engine):
+    topic = make_topic()
+    write(bootstrap, topic, [Entry({"n": n}, time_ms=START_MS + n) for n in range(3)])
+    times = f"make_timestamptz({START_MS * 1000}), make_timestamptz({(START_MS + 2) * 1000})"
+    query = f"SELECT count(*) FROM {topic} WHERE _timestamp IN"
+    with connect(bootstrap) as connection:
+        with pytest.raises(AnalyticsError, match="leave these out") if RELEASE < (2, 0) else nullcontext():
+            assert connection.sql(f"{query} ('infinity', {times})").fetchall() == [(2,)]
+        assert connection.sql(f"{query} ({times})").fetchall() == [(2,)]
 
 
 def test_a_statement_ends_before_open_transactions_and_later_records(bootstrap, make_topic):

@@ -12,6 +12,8 @@ import pyarrow as pa
 import pyarrow.dataset as ds
 from pyarrow.fs import LocalFileSystem
 
+from ottla.analytics.database import RELEASE
+from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.scans.metadata import OFFSET, PARTITION, TIMESTAMP
 from ottla.analytics.scans.predicates import Bounds, Opaque
 
@@ -27,7 +29,16 @@ def condition_of(expression: ds.Expression) -> Opaque:
         files = ds.FileSystemDataset.from_paths(
             ["never opened"], MICROSECOND_POSITIONS, ds.IpcFileFormat(), LocalFileSystem(), partitions=[guarantee]
         )
-        return bool(list(files.get_fragments(expression)))
+        try:
+            return bool(list(files.get_fragments(expression)))
+        except pa.ArrowTypeError as error:
+            if RELEASE >= (2, 0):
+                raise
+            # It passes an infinite time without a zone, and Arrow takes the type of a list from its first value.
+            raise AnalyticsError(
+                f"DuckDB 1.5 cannot look for {TIMESTAMP.name} among values that include 'infinity' or '-infinity'; "
+                "leave these out, or install DuckDB 2"
+            ) from error
 
     offset = ds.field(OFFSET.name)
     timestamp = ds.field(TIMESTAMP.name)
