@@ -298,12 +298,13 @@ def test_the_prompt_shows_progress_and_outlives_ctrl_c_and_errors(
     assert "SELECT nothing;\n" in (tmp_path / "cache/ottla/query_history").read_text()
 
 
-def test_completion(ottla_bootstrap: str, orders: str) -> None:
+def test_completion(ottla_bootstrap: str, orders: str, make_ottla_topic) -> None:
+    invoices = make_ottla_topic(prefix="completed_invoices")
     with connect(ottla_bootstrap) as connection:
         completer = QueryCompleter(connection)
         for text, expected in {
             "selec|": ["select"],
-            f"FROM latest.{orders[:-1]}|": [orders],
+            "FROM latest.completed_inv|": [invoices],
             f"SELECT o.un| FROM {orders} o": ['"unit price"'],
             f'SELECT "i| FROM {orders}': ['"id"'],
             "SELECT date_tru|": ["date_trunc"],

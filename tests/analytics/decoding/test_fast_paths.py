@@ -53,11 +53,12 @@ def outcome(decoder, records, columns, shown):
 
 def test_typed_json_with_any_columns_equals_the_general_path_with_all(monkeypatch):
     random = Random(seeds.seed())
-    decoder = TopicDecoder.infer("orders", batches([document(FIELDS.items())]), None)
+    # A decoder learns from its records, so each path has its own.
+    decoder, general = (TopicDecoder.infer("orders", batches([document(FIELDS.items())]), None) for _ in range(2))
     cases = [(batches(changed_record(random) for _ in range(2)), random.sample(list(FIELDS), 3)) for _ in range(800)]
     fast = [outcome(decoder, records, columns, columns) for records, columns in cases]
     monkeypatch.setattr(JsonRows, "read", lambda *_: None)
-    assert fast == [outcome(decoder, records, list(FIELDS), columns) for records, columns in cases]
+    assert fast == [outcome(general, records, list(FIELDS), columns) for records, columns in cases]
 
 
 def flat_record(random: Random) -> bytes | None:
