@@ -4,6 +4,7 @@ import gzip
 import io
 from datetime import UTC, date, datetime
 from decimal import Decimal
+from pathlib import Path
 from typing import Any
 
 import fastavro
@@ -175,6 +176,19 @@ def test_a_poll_takes_only_a_few_large_rows_of_parquet(directory: S3Directory) -
         counts = [len(source.poll()) for _ in range(30)]
     assert sum(counts) == 5
     assert max(counts) <= 3
+
+
+def test_uuid_and_json_in_parquet_become_strings(directory: S3Directory, tmp_path: Path) -> None:
+    duckdb = pytest.importorskip("duckdb", reason="needs the analytics extra")
+    uuid, path = "f81d4fae-7dec-11d0-a765-00a0c91e6bf6", tmp_path / "file"
+    with duckdb.connect() as database:
+        columns = "id, [id, NULL] AS list, MAP {id: id} AS map, {'id': id, 'document': '[1]'::JSON} AS struct"
+        database.sql(f"SELECT {columns} FROM (SELECT '{uuid}'::UUID AS id)").write_parquet(str(path))
+    directory.store.put("file", path.read_bytes())
+    with SourceTester(directory.source("Parquet", GENERIC)) as source:
+        assert drained(source) == [
+            {"id": uuid, "list": [uuid, None], "map": {uuid: uuid}, "struct": {"id": uuid, "document": "[1]"}}
+        ]
 
 
 def test_files_of_other_writers(directory: S3Directory) -> None:
