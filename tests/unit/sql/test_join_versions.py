@@ -271,7 +271,8 @@ def test_a_row_has_one_value_at_each_time(
     if prunes:
         monkeypatch.setattr("ottla.streams.stores.history._PRUNED_AT_ONCE", 1)
     log = CommandLog(SOURCES.replace("'t',", f"'t', {options}"))
-    select = f"SELECT s.k, s.id AS a, x.id AS b, AS_VALUE(x.zone) AS zone FROM s JOIN t x ON s.k = x.{column}"
+    columns = "s.k, AS_VALUE(s.k) AS wanted, s.id AS a, x.id AS b, AS_VALUE(x.zone) AS zone"
+    select = f"SELECT {columns} FROM s JOIN t x ON s.k = x.{column}"
     log.run(f"CREATE STREAM o AS {select};", {JOIN_GRACE: str(grace_ms)})
     (query,) = log.catalog.queries.values()
     random = Random(seeds.seed())
@@ -291,7 +292,7 @@ def test_a_row_has_one_value_at_each_time(
             run.send("s", key.encode(), b'{"id": %d}' % time, time)
             since = max(since for since in versions if since <= time)
             if versions[since] is not None and key == (versions[since] if column == "zone" else "k"):
-                expected.append({"A": time, "B": since, "ZONE": versions[since] or None})
+                expected.append({"WANTED": key, "A": time, "B": since, "ZONE": versions[since] or None})
         assert [json.loads(value or b"") for output in outputs for value in output.values] == expected, changes
 
 
