@@ -5,6 +5,7 @@ from collections import Counter
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from harness.jdbc_databases import DEBEZIUM_SINK, Db
 from ottla.client import ProducerRecord
@@ -47,6 +48,12 @@ class Events:
         self._ends[topic] += 1
         return SinkRecord(topic=topic, offset=self._ends[topic] - 1, value=value, value_schema=ENVELOPE, **fields)
 
+    def delete(self, *values: Any) -> list[SinkRecord]:
+        """Debezium sends a tombstone even if it has no key."""
+        event = self.event("d", *values)
+        self._ends[event.topic] += 1
+        return [event, SinkRecord(topic=event.topic, offset=event.offset + 1, value=None)]
+
     def snapshot(self, *rows: tuple[Any, ...], **place: str) -> list[SinkRecord]:
         truncate = self.event("t", headers=(Header("__ottla.keyless", "true"),), **place)
         return [truncate, *(self.event("r", *row, **place) for row in rows)]
@@ -57,7 +64,7 @@ def test_a_delete_finds_one_equal_row_through_an_index(target: Db) -> None:
     long = "".join(map(str, range(3000)))
     with target.sink(COPY, DEBEZIUM_SINK) as sink:
         sink.put(events.snapshot(("a", 1), ("a", 1), ("A", 1), (None, 2), (long, 3)))
-        sink.put([events.event("d", *row) for row in (("a", 1), (None, 2), (long, 3))])
+        sink.put([*events.delete("a", 1), *events.delete(None, 2), *events.delete(long, 3)])
         assert sink.waiting is None
     assert sorted(target.rows()) == [("A", 1), ("a", 1)]
     if target.dialect == "postgres":
@@ -65,6 +72,29 @@ def test_a_delete_finds_one_equal_row_through_an_index(target: Db) -> None:
     condition = "hashtext(note) = 1" if target.dialect == "postgres" else "note = 'A'"
     explain = "EXPLAIN QUERY PLAN" if target.dialect == "sqlite" else "EXPLAIN"
     assert "_ottla_rows_" in str(target.run(f"{explain} SELECT * FROM t WHERE {condition} AND n = 1"))
+
+
+def test_the_tombstone_of_a_delete_is_no_bad_record_even_after_a_restart(sqlite: Db) -> None:
+    events = Events()
+    *earlier, tombstone = [*events.snapshot(("a", 1), ("b", 2)), *events.delete("a", 1)]
+    with sqlite.sink(COPY, DEBEZIUM_SINK) as sink:
+        sink.put(earlier)
+        sink.restart()
+        sink.put([tombstone])
+        assert (sink.waiting, sink.offsets) == (None, {("t", 0): tombstone.offset + 1})
+    assert sqlite.rows() == [("b", 2)]
+
+
+@pytest.mark.parametrize("partition", [0, 1])
+def test_the_tombstone_of_a_skipped_delete_stops_no_other_table(sqlite: Db, partition: int) -> None:
+    events = Events()
+    delete, tombstone = events.delete("a", 1)
+    other = events.event("c", "b", 2, topic="u", key={"n": 2}, key_schema=KEY)
+    skipping = {"keyless.table.handling.mode": "skip", "topics": "t,u", "collection.name.format": "${topic}"}
+    with sqlite.sink(COPY | skipping, DEBEZIUM_SINK) as sink:
+        sink.put([delete, replace(tombstone, partition=partition), other])
+        assert "change events in t have no key" in str(sink.waiting)
+    assert sqlite.rows("u", columns="note") == [("b",)]
 
 
 def test_a_difference_is_in_the_status_after_a_restart_and_until_a_snapshot(target: Db) -> None:

@@ -132,6 +132,12 @@ def _marked_operation(row: Mapping[str, Any]) -> Operation:
     return "upsert"
 
 
+def is_keyless_tombstone(record: SinkRecord) -> bool:
+    """Return True for the empty record that follows a delete event without a key, but not if a transform emptied it."""
+    consumed = record.original or record
+    return record.key is None and consumed.key is None and consumed.value is None
+
+
 def is_keyless_truncate(record: SinkRecord) -> bool:
     """Return True for the event that empties the copies of a table without a key."""
     return any(header.name == KEYLESS_HEADER for header in record.headers)

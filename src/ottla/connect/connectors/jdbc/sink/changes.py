@@ -15,6 +15,7 @@ from ottla.connect.connectors.changes.events import (
     ChangeEvent,
     are_plain_rows,
     is_captured,
+    is_keyless_tombstone,
     is_keyless_truncate,
     read_event,
 )
@@ -161,6 +162,8 @@ class ChangeReader:
             )
         elif action == "delete" and not options.deletes:
             reason = "set delete.enabled=true"
+        elif options.key_mode == "record_key":
+            return is_keyless_tombstone(record)
         else:
             # A tombstone that lacks the key follows a delete event that had it.
             return record.value is None and options.key_mode == "record_value"
