@@ -615,7 +615,7 @@ def test_a_type_that_the_registry_refuses_is_named_with_a_remedy(
         assert streamed == [("c", 7), ("d", 1), ("d", 7), ("c", 8)]
     else:
         repaired = changes(read_until(source, lambda _: not source.waiting))
-        assert repaired == [("r", {"id": number, "n": "0"}) for number in range(2, 7)]
+        assert repaired == [*(("r", {"id": number, "n": "0"}) for number in range(2, 7)), ("d", {"id": 1, "n": None})]
     assert status(source) == ""
 
 

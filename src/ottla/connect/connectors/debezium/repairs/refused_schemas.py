@@ -53,8 +53,16 @@ class RefusedSchemas:
 
     def leave_out(self) -> None:
         """Remove the refused events from the poll. Call it before its offsets are committed."""
-        if self._output.uses_registry and self._events.options.skips_refused_events:
-            self._events.records[:] = filter(self._passes, self._events.records)
+        if not (self._output.uses_registry and self._events.options.skips_refused_events):
+            return
+        kept = []
+        passes = True
+        for record in self._events.records:
+            # A tombstone is left out with its delete. Sinks that unwrap ignore it, and it hides the key from backfills.
+            passes = (passes or record.value is not None) and self._passes(record)
+            if passes:
+                kept.append(record)
+        self._events.records[:] = kept
 
     def step(self) -> None:
         """Backfill the tables whose current schemas the registry accepts."""
