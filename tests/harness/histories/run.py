@@ -7,6 +7,7 @@ import time
 from collections.abc import Callable, Collection, Sequence
 from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import ExitStack, closing
+from functools import partial
 from random import Random
 from typing import assert_never
 from urllib.request import Request, urlopen
@@ -23,7 +24,7 @@ from harness.histories.remedies import Remedy, advised, is_warranted
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
 from harness.histories.steps.table_ddl import KEYLESS_PREFIX
-from harness.histories.targets import TargetName, empty_target, suitable
+from harness.histories.targets import Target, TargetName, empty_target, suitable
 from harness.histories.tasks import Source
 from harness.histories.topics import Topics
 from ottla.client import TopicPartition
@@ -304,6 +305,11 @@ class Trial:
         has_key = bool(table.key) or _names(self._source.config.get("message.key.columns", ""), table.name)
         return fold(records, self._registry_url, has_key=has_key)
 
+    def _skip_seconds(self, target: Target, seconds: float) -> None:
+        self._clock.skip(seconds)
+        if target.refresh is not None:
+            target.refresh()
+
     def _judge_sink(self, name: TargetName, tables: Sequence[SourceTable]) -> None:
         place = f"the {name} sink"
         # The topics of tables that are gone are consumed too: they must not stop the others.
@@ -321,7 +327,8 @@ class Trial:
                 create_constrained_tables(target.database, keyed, Random(f"{self._history.seed} {name} tables"))
             task_count = 1 if is_prepared else rng.randint(1, 3)
             config = {**target.config, "name": name, "topics.regex": ".*", **converters(self._registry_url)}
-            problem = Sink(config, self._topics, subscribed, rng, task_count).consume(self._clock, batch_sizes, place)
+            sink = Sink(config, self._topics, subscribed, rng, task_count)
+            problem = sink.consume(partial(self._skip_seconds, target), batch_sizes, place)
             if problem is not None:
                 raise CounterexampleError(f"{place} failed: {generalized(problem)}", problem or "its status is empty")
             is_typed = name != "elasticsearch"

@@ -1,10 +1,9 @@
 """Feeds topics to a sink's tasks in this process: in a random order, with kills, and until they have committed all."""
 
-from collections.abc import Collection, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
 from random import Random
 
-from harness.histories.clock import SkippingClock
 from harness.histories.tasks import is_permanent, reject_defect
 from harness.histories.topics import Record, Topics
 from ottla.client import ProducerRecord, TopicPartition
@@ -31,7 +30,7 @@ class Sink:
         self._kills_left = rng.randint(0, KILLS_MAX)
         self._committed: dict[TopicPartition, int] = dict.fromkeys(self._ends, 0)
 
-    def consume(self, clock: SkippingClock, batch_sizes: range, place: str) -> str | None:
+    def consume(self, skip_seconds: Callable[[float], None], batch_sizes: range, place: str) -> str | None:
         """Return None once all is committed, or else the error or the status that restarts do not get past."""
         futile_restarts = 0
         problem = None
@@ -40,7 +39,7 @@ class Sink:
                 return problem or ""
             before = dict(self._committed)
             try:
-                problem = self._run_tasks(clock, batch_sizes)
+                problem = self._run_tasks(skip_seconds, batch_sizes)
             except Exception as error:
                 reject_defect(error, place)
                 problem = describe(error)
@@ -50,7 +49,7 @@ class Sink:
                 futile_restarts += 1
         return None
 
-    def _run_tasks(self, clock: SkippingClock, batch_sizes: range) -> str | None:
+    def _run_tasks(self, skip_seconds: Callable[[float], None], batch_sizes: range) -> str | None:
         """Run tasks from the committed offsets until they are killed or have got all records. Return their status."""
         with ExitStack() as stack:
             testers = [stack.enter_context(self._tester(task)) for task in range(self._task_count)]
@@ -64,9 +63,9 @@ class Sink:
                 if self._rng.random() < 0.7:
                     self._commit(testers)
                 if self._rng.random() < 0.2:
-                    clock.skip(15)
+                    skip_seconds(15)
             for _ in range(IDLE_ROUNDS_MAX):
-                clock.skip(61)
+                skip_seconds(61)
                 for tester in testers:
                     tester.flush()
                 self._commit(testers)

@@ -10,6 +10,7 @@ from typing import Literal
 from urllib.request import urlopen
 
 from msgspec import Struct
+from msgspec.structs import replace
 
 from harness.histories.databases import Database, Row, new_database
 from harness.histories.history import History, Setup, is_postgres
@@ -35,6 +36,8 @@ class Target(Struct, frozen=True):
     """Returns the copy of a table."""
     database: Database | None = None
     """That of a JDBC sink."""
+    refresh: Callable[[], object] | None = None
+    """Makes writes visible to searches. The server does that each second, but its clock is not set forward."""
 
 
 def suitable(names: Iterable[TargetName], setup: Setup) -> list[TargetName]:
@@ -61,7 +64,7 @@ def empty_target(name: TargetName, history: History, servers: Servers) -> Iterat
 def _without_unwrap(target: Target) -> Target:
     config = {name: value for name, value in target.config.items() if name not in UNWRAP}
     config["transforms"] = ",".join(alias for alias in config["transforms"].split(",") if alias != "unwrap")
-    return Target(config, target.rows, target.database)
+    return replace(target, config=config)
 
 
 @contextmanager
@@ -131,6 +134,6 @@ def _elasticsearch(server: OpenSearch, *, unwraps: bool) -> Iterator[Target]:
             return [hit["_source"] for hit in json.load(response, parse_float=Decimal)["hits"]["hits"]]
 
     try:
-        yield Target(recipe, rows)
+        yield Target(recipe, rows, refresh=lambda: server.call("POST", "/_refresh"))
     finally:
         server.call("DELETE", "/*")
