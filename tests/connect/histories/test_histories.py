@@ -6,6 +6,8 @@ pytest.importorskip("psycopg", reason="the postgres extra is not installed")
 pytest.importorskip("pymysql", reason="the mysql extra is not installed")
 pytest.importorskip("pyiceberg", reason="the iceberg extra is not installed")
 
+from msgspec.structs import replace
+
 from harness import seeds
 from harness.histories.clock import SkippingClock
 from harness.histories.generator import generate
@@ -62,6 +64,15 @@ def test_a_copy_needs_a_remedy_only_where_the_connector_cannot_help_itself(
     outcome = run(generate(release, seed, kinds), servers, clock, ["postgresql"])
     assert_no_counterexample([outcome])
     assert bool(outcome.remedies) == needs_remedy
+
+
+@pytest.mark.timeout(600)
+def test_a_sink_that_unwraps_goes_on_when_a_table_gets_a_key(servers: Servers, clock: SkippingClock) -> None:
+    history = generate("mysql-8.4", 928469317)
+    assert history.setup.unwraps
+    outcome = run(replace(history, setup=replace(history.setup, partitions=1)), servers, clock, ["postgresql"])
+    assert_no_counterexample([outcome])
+    assert not outcome.remedies
 
 
 def assert_no_counterexample(outcomes: list[Outcome]) -> None:

@@ -68,6 +68,8 @@ class SinkRecord(Struct, frozen=True, kw_only=True, gc=False):
     offset: int = 0
     original: "ConsumerRecord[bytes, bytes] | None" = None
     """The record as it was consumed."""
+    original_value: Any = None
+    """The converted value before the transforms."""
 
     @property
     def topic_partition(self) -> TopicPartition:

@@ -302,6 +302,7 @@ class Pipeline:
             partition=record.partition,
             offset=record.offset,
             original=record,
+            original_value=value,
         )
 
     def _deserialize_headers(self, topic: str, headers: Headers) -> tuple[Header, ...]:

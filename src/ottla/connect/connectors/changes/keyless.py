@@ -6,10 +6,15 @@ same table has keys, so the status names them after each restart for as long as 
 """
 
 from collections.abc import Callable, Collection, Mapping, Sequence
-from typing import NamedTuple
+from typing import Final, NamedTuple
+
+from msgspec.structs import replace
 
 from ottla.connect.api import SinkRecord, TopicPartition
-from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, read_event
+from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, is_envelope, read_event
+
+OFFSETS_REMEDY: Final = "if this message remains after that, move the offsets past the events without a key"
+"""A task sees no snapshot that has no row in its partitions."""
 
 
 class _Origin(NamedTuple):
@@ -35,7 +40,7 @@ class KeylessEvents:
         """The lines for the task's status."""
         return [
             f"change events in {topic} have no key, and were skipped: give the source's table a primary key, and take "
-            "a snapshot of it; if the events are unwrapped without the field op, then move the offsets past them"
+            f"a snapshot of it; {OFFSETS_REMEDY}"
             for topic in sorted({origin.partition.topic for origin in self._skipped})
         ]
 
@@ -60,7 +65,7 @@ class KeylessEvents:
 
     def _skips(self, record: SinkRecord) -> bool:
         try:
-            event = read_event(record)
+            event = read_event(_before_unwrapping(record))
         except ValueError:
             return False
         if event is None:
@@ -83,6 +88,14 @@ class KeylessEvents:
             is_later = run.last_timestamp_ms is not None and (timestamp_ms or 0) > run.last_timestamp_ms
             if is_same_table and (is_later or origin.partition == snapshot.partition):
                 del self._skipped[origin]
+
+
+def _before_unwrapping(record: SinkRecord) -> SinkRecord:
+    """Only the envelope shows that a row is from a snapshot, and names the table of a delete."""
+    value = record.original_value
+    if value is not record.value and isinstance(value, dict) and is_envelope(value, None):
+        return replace(record, value=value, value_schema=None)
+    return record
 
 
 def _table_of(event: ChangeEvent) -> str | None:

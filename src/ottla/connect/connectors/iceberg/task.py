@@ -21,6 +21,7 @@ from ottla.client.sync import Admin
 from ottla.connect.api import BadRecordError, RetriableError, SinkContext, SinkRecord, SinkTask, TopicPartition, Values
 from ottla.connect.api.connector_settings import ERRORS_TOLERANCE
 from ottla.connect.connectors.changes.errors import RebuildNeededError, TableError, describe_record
+from ottla.connect.connectors.changes.keyless import OFFSETS_REMEDY
 from ottla.connect.connectors.changes.notices import Notices
 from ottla.connect.connectors.changes.rebuilding.held_tables import HeldTables
 from ottla.connect.connectors.changes.rebuilding.rebuild import Input
@@ -253,7 +254,7 @@ class IcebergSinkTask(SinkTask):
         except KeylessError as error:
             if not (change.is_captured and ownership.may_rebuild(table_options(self._config, table))):
                 raise
-            self._keyless[table] = _Blockage(str(error), math.inf, dropped={partition: record.offset})
+            self._keyless[table] = _Blockage(f"{error}; {OFFSETS_REMEDY}", math.inf, dropped={partition: record.offset})
         except UnfitRecordError as error:
             if (column := self._column_for_text(table, change)) is not None:
                 self._hold(RebuildNeededError(table, f"the column {column} has a time outside a day"), record)
