@@ -1,4 +1,4 @@
-"""The remedies that a source's status advises. The operator knows nothing else of the history."""
+"""The remedies that a connector's status advises. The operator knows nothing else of the history."""
 
 import re
 from collections.abc import Iterator
@@ -52,6 +52,16 @@ def is_warranted(remedy: Remedy, history: History) -> bool:
         return True
     # With Debezium's events, the topic of a table without a key cannot always converge.
     return not history.setup.copies_keyless and re.search(rf"\b{KEYLESS_PREFIX}\d", remedy.argument) is not None
+
+
+def copies_to_drop(status: str) -> list[str]:
+    """Return the tables whose copies a sink advises to drop."""
+    return sorted(set(re.findall(r"(\w+) is being rebuilt, [^;]+ rename or drop the copy", status)))
+
+
+def tables_with_keyless_events(status: str) -> list[str]:
+    """Return the tables for which a sink advises to move its offsets."""
+    return sorted(set(re.findall(r"(?:events in|cannot write) \S+\.(\w+)[^;]+; [^;]+ move the offsets past", status)))
 
 
 def _remedies(status: str) -> Iterator[Remedy]:

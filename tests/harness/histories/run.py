@@ -20,7 +20,7 @@ from harness.histories.databases import DRIVER_ERRORS, Database, Row, SourceTabl
 from harness.histories.decoding import decode, fold
 from harness.histories.history import History, Step
 from harness.histories.outcome import CounterexampleError, Outcome, generalized
-from harness.histories.remedies import Remedy, advised, is_warranted
+from harness.histories.remedies import Remedy, advised, copies_to_drop, is_warranted, tables_with_keyless_events
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
 from harness.histories.steps.table_ddl import KEYLESS_PREFIX
@@ -305,7 +305,32 @@ class Trial:
         has_key = bool(table.key) or _names(self._source.config.get("message.key.columns", ""), table.name)
         return fold(records, self._registry_url, has_key=has_key)
 
-    def _skip_seconds(self, target: Target, seconds: float) -> None:
+    def _move_offsets(self, sink: Sink, status: str) -> bool:
+        """Follow that advice where the sink cannot help itself. Return False if there is nothing to do."""
+        topics = list(filter(self._lacks_snapshot_in_a_partition, map(self._topic, tables_with_keyless_events(status))))
+        for topic in topics:
+            self.remedies.append(f"move the offsets of {topic}")
+            sink.move_past_keyless_records(topic)
+        return bool(topics)
+
+    def _lacks_snapshot_in_a_partition(self, topic: str) -> bool:
+        """Return True if no row of a snapshot follows a partition's events without a key, as with a small table."""
+        lacking = set()
+        for record in self._topics.records(topic):
+            if record.value is None:
+                continue
+            if record.key is None:
+                lacking.add(record.partition)
+            elif decode(record.value, self._registry_url).get("op") == "r":
+                lacking.discard(record.partition)
+        return bool(lacking)
+
+    def _attend(self, target: Target, status: str, seconds: float) -> None:
+        """Let time pass for a running sink, and drop the copies of tables that were dropped before their backfill."""
+        for table in copies_to_drop(status):
+            if table not in self._database.table_names():
+                self.remedies.append(f"drop the copy of {table}")
+                target.drop(table)
         self._clock.skip(seconds)
         if target.refresh is not None:
             target.refresh()
@@ -328,7 +353,10 @@ class Trial:
             task_count = 1 if is_prepared else rng.randint(1, 3)
             config = {**target.config, "name": name, "topics.regex": ".*", **converters(self._registry_url)}
             sink = Sink(config, self._topics, subscribed, rng, task_count)
-            problem = sink.consume(partial(self._skip_seconds, target), batch_sizes, place)
+            consume = partial(sink.consume, partial(self._attend, target), batch_sizes, place)
+            problem = consume()
+            if problem and self._move_offsets(sink, problem):
+                problem = consume()
             if problem is not None:
                 raise CounterexampleError(f"{place} failed: {generalized(problem)}", problem or "its status is empty")
             is_typed = name != "elasticsearch"

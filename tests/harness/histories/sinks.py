@@ -15,6 +15,9 @@ FUTILE_RESTARTS_MAX = 3
 KILLS_MAX = 2
 IDLE_ROUNDS_MAX = 8
 
+Attend = Callable[[str, float], None]
+"""Follows the advice in a status, and lets some seconds pass."""
+
 
 class Sink:
     def __init__(
@@ -30,7 +33,7 @@ class Sink:
         self._kills_left = rng.randint(0, KILLS_MAX)
         self._committed: dict[TopicPartition, int] = dict.fromkeys(self._ends, 0)
 
-    def consume(self, skip_seconds: Callable[[float], None], batch_sizes: range, place: str) -> str | None:
+    def consume(self, attend: Attend, batch_sizes: range, place: str) -> str | None:
         """Return None once all is committed, or else the error or the status that restarts do not get past."""
         futile_restarts = 0
         problem = None
@@ -39,7 +42,7 @@ class Sink:
                 return problem or ""
             before = dict(self._committed)
             try:
-                problem = self._run_tasks(skip_seconds, batch_sizes)
+                problem = self._run_tasks(attend, batch_sizes)
             except Exception as error:
                 reject_defect(error, place)
                 problem = describe(error)
@@ -49,7 +52,13 @@ class Sink:
                 futile_restarts += 1
         return None
 
-    def _run_tasks(self, skip_seconds: Callable[[float], None], batch_sizes: range) -> str | None:
+    def move_past_keyless_records(self, topic: str) -> None:
+        for record in self._topics.records(topic):
+            partition = TopicPartition(topic, record.partition)
+            if record.key is None:
+                self._committed[partition] = max(self._committed[partition], record.offset + 1)
+
+    def _run_tasks(self, attend: Attend, batch_sizes: range) -> str | None:
         """Run tasks from the committed offsets until they are killed or have got all records. Return their status."""
         with ExitStack() as stack:
             testers = [stack.enter_context(self._tester(task)) for task in range(self._task_count)]
@@ -63,15 +72,15 @@ class Sink:
                 if self._rng.random() < 0.7:
                     self._commit(testers)
                 if self._rng.random() < 0.2:
-                    skip_seconds(15)
+                    attend("", 15)
             for _ in range(IDLE_ROUNDS_MAX):
-                skip_seconds(61)
+                attend(_status(testers), 61)
                 for tester in testers:
                     tester.flush()
                 self._commit(testers)
                 if self._committed == self._ends:
                     break
-            return "; ".join(tester.waiting for tester in testers if tester.waiting) or None
+            return _status(testers) or None
 
     def _tester(self, task: int) -> SinkTester:
         offsets = {
@@ -96,3 +105,7 @@ class Sink:
                 self._arrived.append(
                     ProducerRecord(topic, record.value, record.key, record.partition, record.headers, record.timestamp)
                 )
+
+
+def _status(testers: list[SinkTester]) -> str:
+    return "; ".join(tester.waiting for tester in testers if tester.waiting)

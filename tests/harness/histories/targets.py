@@ -34,6 +34,7 @@ class Target(Struct, frozen=True):
     """The sink's settings, without its topics and converters."""
     rows: Callable[[str], list[Row]]
     """Returns the copy of a table."""
+    drop: Callable[[str], object]
     database: Database | None = None
     """That of a JDBC sink."""
     refresh: Callable[[], object] | None = None
@@ -90,7 +91,9 @@ def _jdbc(server: Server, setup: Setup) -> Iterator[Target]:
         }
     with closing(new_database(server)) as database:
         shared = {"connection.url": database.jdbc_url, "insert.mode": "upsert", "delete.enabled": "true"}
-        yield Target(recipe | shared, database.rows, database)
+        yield Target(
+            recipe | shared, database.rows, lambda table: database.sql(f"DROP TABLE IF EXISTS {table}"), database
+        )
 
 
 @contextmanager
@@ -115,7 +118,7 @@ def _iceberg() -> Iterator[Target]:
             return lake.table(f"lake.{table}").scan().to_arrow().to_pylist()
 
         with closing(lake.catalog):
-            yield Target(config, rows)
+            yield Target(config, rows, lambda table: lake.catalog.drop_table(f"lake.{table}"))
 
 
 @contextmanager
@@ -133,7 +136,11 @@ def _elasticsearch(server: OpenSearch, *, unwraps: bool) -> Iterator[Target]:
         with urlopen(f"{server.url}/*.{table}/_search?size=1000", timeout=60) as response:
             return [hit["_source"] for hit in json.load(response, parse_float=Decimal)["hits"]["hits"]]
 
+    def drop(table: str) -> None:
+        for index in server.call("GET", f"/*.{table}"):
+            server.call("DELETE", f"/{index}")
+
     try:
-        yield Target(recipe, rows, refresh=lambda: server.call("POST", "/_refresh"))
+        yield Target(recipe, rows, drop, refresh=lambda: server.call("POST", "/_refresh"))
     finally:
         server.call("DELETE", "/*")
