@@ -98,6 +98,9 @@ class Fetcher:
         """
         self._ended: Exception | None = None
         self.stopping = False
+        self._is_waiting = False
+        """Whether ``run`` waits for ``_wake``. Otherwise it is about to look at the leaders anyway."""
+        cluster.listeners.append(self._metadata_changed)
 
     def extend_wait(self, extra_ms: int) -> None:
         """Let brokers hold the next fetches so much longer than configured, unless that would delay their records.
@@ -201,7 +204,9 @@ class Fetcher:
                 self._expected.clear()
                 for node_id in {self._source(reading) for reading in self.readings.all()} - {-1}:
                     self._lane(node_id).wake.set()
+                self._is_waiting = True
                 await wait_for(self._wake, min(pause, max(0.0, self._refresh_at - self._loop.time())))
+                self._is_waiting = False
                 self._wake.clear()
             for lane in self._lanes.values():
                 lane.wake.set()
@@ -290,6 +295,11 @@ class Fetcher:
         self._raised = True
         raise self._errors.take()
 
+    def _metadata_changed(self) -> None:
+        """Any request may bring a new leader. The old one's lane then has nothing to fetch, and so gets no error."""
+        if self._is_waiting:
+            self._wake.set()
+
     def _look_again(self) -> None:
         """Fetch partitions again that paused after an error."""
         self._wake.set()
@@ -324,15 +334,12 @@ class Fetcher:
         """Refresh the metadata if it is due, look up positions and compare them with new leaders. Return the seconds
         until the next call is useful.
         """
-        pause = self._metadata_seconds
-        stale = [reading for reading in self._active() if reading.stale or self._source(reading) < 0]
+        stale = self._without_leader()
         if stale or regular:
             errors = await self.cluster.refresh({*self.readings.topics(), *self.cluster.topic_names})
             for reading in stale:
                 reading.stale = self.cluster.leader(reading.partition) < 0
             self._refuse(errors)
-            if any(reading.stale for reading in stale):
-                pause = METADATA_PAUSE_SECONDS
         if regular and self.refreshed is not None:
             await self.refreshed()
         lost = []
@@ -347,7 +354,10 @@ class Fetcher:
             await self._look_up(lost)
         moved = [reading for reading in self._active() if reading.fetchable and self._needs_validation(reading)]
         await asyncio.gather(*(self._validate(reading) for reading in moved))
-        return pause
+        return METADATA_PAUSE_SECONDS if self._without_leader() else self._metadata_seconds
+
+    def _without_leader(self) -> list[Reading]:
+        return [reading for reading in self._active() if reading.stale or self._source(reading) < 0]
 
     def _active(self) -> list[Reading]:
         """Return the readings that do not pause because of an error."""

@@ -125,3 +125,22 @@ async def test_truncation_keeps_the_unread_records_before_it(handed_out: int) ->
             await asyncio.sleep(1.0)
             expected = leaders.values[min(handed_out, 3) :]
             assert await read(consumer, len(expected)) == expected
+
+
+@pytest.mark.parametrize("named_leader", [0, -1])
+async def test_a_failover_is_followed_if_another_call_learns_of_it_first(named_leader: int) -> None:
+    async with scripted.ScriptedCluster(2) as cluster:
+        cluster.leader = 1
+        leaders = Leaders(cluster, Random(0))
+        leaders.append(1)
+        async with Consumer(cluster.bootstrap, topics=[scripted.TOPIC], auto_offset_reset="earliest") as consumer:
+            assert await read(consumer, 1) == [b"0:0"]
+            await cluster.close(1)
+            await asyncio.sleep(3.0)  # The pauses between the attempts to connect are long by then.
+            cluster.leader = named_leader
+            leaders.elect()
+            await consumer._cluster.refresh([scripted.TOPIC])  # As `end_offsets` does when it fails.
+            await asyncio.sleep(2.0)
+            cluster.leader = 0
+            leaders.append(1)
+            assert await read(consumer, 1) == [b"1:1"]
