@@ -8,7 +8,7 @@ import pytest
 from msgspec.structs import replace
 
 from harness.jdbc_databases import DEBEZIUM_SINK, Db
-from ottla.client import ProducerRecord
+from ottla.client import ConsumerRecord, ProducerRecord
 from ottla.connect.api import DataType, Header, SinkRecord, TopicPartition, struct_of
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.testing import MemoryTopics, SinkTester
@@ -95,6 +95,19 @@ def test_the_tombstone_of_a_skipped_delete_stops_no_other_table(sqlite: Db, part
         sink.put([delete, replace(tombstone, partition=partition), other])
         assert "change events in t have no key" in str(sink.waiting)
     assert sqlite.rows("u", columns="note") == [("b",)]
+
+
+@pytest.mark.parametrize("has_key_in_topic", [True, False])
+def test_a_lone_tombstone_without_a_key_is_reported_until_the_table_has_one(sqlite: Db, has_key_in_topic: bool) -> None:
+    """A source that unwraps sends nothing else for a delete."""
+    events = Events()
+    _, tombstone = events.delete("a", 1)
+    consumed = ConsumerRecord("t", 0, tombstone.offset + 1, 0, b"2" if has_key_in_topic else None, b"")
+    with sqlite.sink(COPY | {"keyless.table.handling.mode": "skip"}, DEBEZIUM_SINK) as sink:
+        sink.put([tombstone])
+        assert "change events in t have no key" in str(sink.waiting)
+        sink.put([events.event("r", "b", 2, key={"n": 2}, key_schema=KEY, original=consumed)])
+        assert ("have no key" in str(sink.waiting)) != has_key_in_topic
 
 
 def test_a_difference_is_in_the_status_after_a_restart_and_until_a_snapshot(target: Db) -> None:

@@ -317,11 +317,9 @@ class Trial:
         """Return True if no row of a snapshot follows a partition's events without a key, as with a small table."""
         lacking = set()
         for record in self._topics.records(topic):
-            if record.value is None:
-                continue
             if record.key is None:
                 lacking.add(record.partition)
-            elif decode(record.value, self._registry_url).get("op") == "r":
+            elif record.value is not None and decode(record.value, self._registry_url).get("op") == "r":
                 lacking.discard(record.partition)
         return bool(lacking)
 

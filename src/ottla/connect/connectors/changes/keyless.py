@@ -11,9 +11,15 @@ from typing import Final, NamedTuple
 from msgspec.structs import replace
 
 from ottla.connect.api import SinkRecord, TopicPartition
-from ottla.connect.connectors.changes.events import ChangeEvent, is_captured, is_envelope, read_event
+from ottla.connect.connectors.changes.events import (
+    ChangeEvent,
+    is_captured,
+    is_envelope,
+    is_keyless_tombstone,
+    read_event,
+)
 
-OFFSETS_REMEDY: Final = "if this message remains after that, move the offsets past the events without a key"
+OFFSETS_REMEDY: Final = "if this message remains after the snapshot, move the offsets past the events without a key"
 """A task sees no snapshot that has no row in its partitions."""
 
 
@@ -29,10 +35,14 @@ class _Skipped(NamedTuple):
 
 
 class KeylessEvents:
-    """Those of one task. ``needs_key`` says whether the sink writes a topic's records by their keys."""
+    """Those of one task. ``needs_key`` says whether the sink writes a topic's records by their keys.
 
-    def __init__(self, needs_key: Callable[[str], bool]) -> None:
+    With ``tombstones``, one without a key counts as an event: it is all that a source that unwraps leaves of a delete.
+    """
+
+    def __init__(self, needs_key: Callable[[str], bool], *, tombstones: bool = False) -> None:
         self._needs_key = needs_key
+        self._tombstones = tombstones
         self._skipped: dict[_Origin, _Skipped] = {}
 
     @property
@@ -72,10 +82,12 @@ class KeylessEvents:
             return False
         origin = _Origin(record.topic_partition, _table_of(event))
         if record.key is not None:
-            if event.operation == "read":
+            # A key that a transform has made does not show that the table has one.
+            if event.operation == "read" and (record.original or record).key is not None:
                 self._note_snapshot(origin, record.timestamp_ms)
             return False
-        if not (self._needs_key(record.topic) and _changes_a_row(record, event)):
+        is_change = _changes_a_row(record, event) or (self._tombstones and is_keyless_tombstone(record))
+        if not (is_change and self._needs_key(record.topic)):
             return False
         first_offset = self._skipped[origin].first_offset if origin in self._skipped else record.offset
         self._skipped[origin] = _Skipped(first_offset, record.timestamp_ms)
@@ -84,7 +96,8 @@ class KeylessEvents:
     def _note_snapshot(self, snapshot: _Origin, timestamp_ms: int | None) -> None:
         """Release the earlier events of the table. The rows of a small one need not reach every partition again."""
         for origin, run in list(self._skipped.items()):
-            is_same_table = origin.partition.topic == snapshot.partition.topic and origin.table == snapshot.table
+            is_same_topic = origin.partition.topic == snapshot.partition.topic
+            is_same_table = is_same_topic and origin.table in (snapshot.table, None)
             is_later = run.last_timestamp_ms is not None and (timestamp_ms or 0) > run.last_timestamp_ms
             if is_same_table and (is_later or origin.partition == snapshot.partition):
                 del self._skipped[origin]

@@ -254,7 +254,8 @@ class IcebergSinkTask(SinkTask):
         except KeylessError as error:
             if not (change.is_captured and ownership.may_rebuild(table_options(self._config, table))):
                 raise
-            self._keyless[table] = _Blockage(f"{error}; {OFFSETS_REMEDY}", math.inf, dropped={partition: record.offset})
+            reason = f"{error}, and take a snapshot of it; {OFFSETS_REMEDY}"
+            self._keyless[table] = _Blockage(reason, math.inf, dropped={partition: record.offset})
         except UnfitRecordError as error:
             if (column := self._column_for_text(table, change)) is not None:
                 self._hold(RebuildNeededError(table, f"the column {column} has a time outside a day"), record)

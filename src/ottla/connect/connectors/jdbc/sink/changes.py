@@ -162,8 +162,8 @@ class ChangeReader:
             )
         elif action == "delete" and not options.deletes:
             reason = "set delete.enabled=true"
-        elif options.key_mode == "record_key":
-            return is_keyless_tombstone(record)
+        elif options.copies_keyless:
+            return is_keyless_tombstone(record)  # The delete event before it has removed the row.
         else:
             # A tombstone that lacks the key follows a delete event that had it.
             return record.value is None and options.key_mode == "record_value"

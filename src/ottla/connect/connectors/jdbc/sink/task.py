@@ -72,7 +72,7 @@ class JdbcSinkTask(SinkTask):
         self._options = options
         self._context = context
         self._reader = ChangeReader(options, context.partition_counts)
-        self._keyless = KeylessEvents(self._needs_key)
+        self._keyless = self._new_keyless_events()
         self._store = WaitingStore()
         self._keyless_tables = KeylessTables(options, context, self._store)
         self._routes = Routes(context, self._reader.read_valid)
@@ -206,6 +206,9 @@ class JdbcSinkTask(SinkTask):
             if (table := session.destinations.find(name)) is not None and is_own(table):
                 self._rebuilds.request(session.database, Request(table=name, reason=absence.REASON, topics=(topic,)))
 
+    def _new_keyless_events(self) -> KeylessEvents:
+        return KeylessEvents(self._needs_key, tombstones=self._options.deletes and not self._options.copies_keyless)
+
     def _needs_key(self, _topic: str) -> bool:
         # With a dead letter queue, an event without a key goes there.
         return self._options.key_mode == "record_key" and not self._options.is_tolerant
@@ -335,7 +338,7 @@ class JdbcSinkTask(SinkTask):
                 for batch in batches:
                     # The events without a key were noted when they were put.
                     records = self._write_keyless(session, batch.records)
-                    self._write(session, KeylessEvents(self._needs_key).others(records))
+                    self._write(session, self._new_keyless_events().others(records))
                     position = batch.positions.get(number, position)
                     if partition in self._holds.held or time.monotonic() >= deadline:
                         return
