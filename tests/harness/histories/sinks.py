@@ -52,6 +52,10 @@ class Sink:
                 futile_restarts += 1
         return None
 
+    @property
+    def unfinished_topics(self) -> set[str]:
+        return {partition.topic for partition, end in self._ends.items() if self._committed[partition] != end}
+
     def move_past_keyless_records(self, topic: str) -> None:
         for record in self._topics.records(topic):
             partition = TopicPartition(topic, record.partition)
