@@ -97,13 +97,16 @@ def test_the_tombstone_of_a_skipped_delete_stops_no_other_table(sqlite: Db, part
     assert sqlite.rows("u", columns="note") == [("b",)]
 
 
+@pytest.mark.parametrize("mode", ["skip", "copy"])
 @pytest.mark.parametrize("has_key_in_topic", [True, False])
-def test_a_lone_tombstone_without_a_key_is_reported_until_the_table_has_one(sqlite: Db, has_key_in_topic: bool) -> None:
+def test_a_lone_tombstone_without_a_key_is_reported_until_the_table_has_one(
+    sqlite: Db, has_key_in_topic: bool, mode: str
+) -> None:
     """A source that unwraps sends nothing else for a delete."""
     events = Events()
     _, tombstone = events.delete("a", 1)
     consumed = ConsumerRecord("t", 0, tombstone.offset + 1, 0, b"2" if has_key_in_topic else None, b"")
-    with sqlite.sink(COPY | {"keyless.table.handling.mode": "skip"}, DEBEZIUM_SINK) as sink:
+    with sqlite.sink(COPY | {"keyless.table.handling.mode": mode}, DEBEZIUM_SINK) as sink:
         sink.put([tombstone])
         assert "change events in t have no key" in str(sink.waiting)
         sink.put([events.event("r", "b", 2, key={"n": 2}, key_schema=KEY, original=consumed)])

@@ -15,7 +15,6 @@ from ottla.connect.connectors.changes.events import (
     ChangeEvent,
     are_plain_rows,
     is_captured,
-    is_keyless_tombstone,
     is_keyless_truncate,
     read_event,
 )
@@ -162,8 +161,6 @@ class ChangeReader:
             )
         elif action == "delete" and not options.deletes:
             reason = "set delete.enabled=true"
-        elif options.copies_keyless:
-            return is_keyless_tombstone(record)  # The delete event before it has removed the row.
         else:
             # A tombstone that lacks the key follows a delete event that had it.
             return record.value is None and options.key_mode == "record_value"

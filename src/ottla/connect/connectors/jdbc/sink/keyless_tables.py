@@ -20,7 +20,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import SinkContext, SinkRecord, TopicPartition
 from ottla.connect.connectors.changes.errors import TableError
-from ottla.connect.connectors.changes.events import is_envelope, is_keyless_truncate
+from ottla.connect.connectors.changes.events import is_envelope, is_keyless_tombstone, is_keyless_truncate
 from ottla.connect.connectors.changes.families import comment_for, differ, family_of
 from ottla.connect.connectors.changes.rows import Change, Layout
 from ottla.connect.connectors.databases.model import Database, Table, find_column
@@ -76,6 +76,8 @@ class KeylessTables:
         self._problems: dict[str, str] = {}
         self._kept: dict[str, str] = {}
         self._topics: set[str] = set()
+        self._keyless_topics: set[str] = set()
+        """Those that have had an event without a key."""
         self._is_loaded = True
 
     @property
@@ -111,7 +113,21 @@ class KeylessTables:
         own = [(name, problem, kept) for name, topic, problem, kept in rows if topic in self._topics]
         self._problems = {name: problem for name, problem, _ in own if problem and not _has_key(session, name)}
         self._kept = {name: kept for name, _, kept in own if kept and session.destinations.find(kept) is not None}
+        self._keyless_topics.update(topic for _, topic, _, _ in rows)
         self._is_loaded = True
+
+    def without_repeated_deletes(self, database: Database, records: Sequence[SinkRecord]) -> Sequence[SinkRecord]:
+        """Leave out the tombstones that follow delete events without a key. A source that unwraps sends them alone."""
+        if not (keyless := [record for record in records if record.key is None]):
+            return records
+        if not self._is_loaded:
+            self.refresh(database)
+        self._keyless_topics.update(record.topic_partition.topic for record in keyless if is_keyless_event(record))
+        return [
+            record
+            for record in records
+            if not (is_keyless_tombstone(record) and record.topic_partition.topic in self._keyless_topics)
+        ]
 
     def write(self, database: Database, records: Sequence[SinkRecord]) -> list[SinkRecord]:
         """Apply the keyless events of one partition. Return those whose table has a key. Raises ``TableError``."""

@@ -207,7 +207,7 @@ class JdbcSinkTask(SinkTask):
                 self._rebuilds.request(session.database, Request(table=name, reason=absence.REASON, topics=(topic,)))
 
     def _new_keyless_events(self) -> KeylessEvents:
-        return KeylessEvents(self._needs_key, tombstones=self._options.deletes and not self._options.copies_keyless)
+        return KeylessEvents(self._needs_key, tombstones=self._options.deletes)
 
     def _needs_key(self, _topic: str) -> bool:
         # With a dead letter queue, an event without a key goes there.
@@ -217,6 +217,7 @@ class JdbcSinkTask(SinkTask):
         """Write the events of the tables that have no key, and return the other records."""
         if not self._options.copies_keyless:
             return records
+        records = self._keyless_tables.without_repeated_deletes(session.database, records)
         by_partition: dict[TopicPartition, list[SinkRecord]] = {}
         for record in filter(is_keyless_event, records):
             by_partition.setdefault(record.topic_partition, []).append(record)
