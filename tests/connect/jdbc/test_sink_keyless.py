@@ -113,6 +113,23 @@ def test_a_lone_tombstone_without_a_key_is_reported_until_the_table_has_one(
         assert ("have no key" in str(sink.waiting)) != has_key_in_topic
 
 
+@pytest.mark.parametrize("mode", ["skip", "copy"])
+def test_a_table_that_loses_its_key_while_its_partition_is_held_is_reported(sqlite: Db, mode: str) -> None:
+    events = Events()
+    settings = {"keyless.table.handling.mode": mode, "topics": "t,u", "collection.name.format": "${topic}"}
+    with sqlite.sink(COPY | settings | {"flush.retry.delay.ms": "0"}, DEBEZIUM_SINK) as sink:
+        sink.put([events.event("r", "a", 1, topic=topic, key={"n": 1}, key_schema=KEY) for topic in "tu"])
+        sqlite.run("CREATE TRIGGER broken BEFORE INSERT ON t BEGIN INSERT INTO missing VALUES (1); END")
+        sink.put([events.event("c", "b", 2, key={"n": 2}, key_schema=KEY)])
+        delete, tombstone = events.delete("a", 1)
+        sink.put([delete, tombstone])
+        sqlite.run("DROP TRIGGER broken")
+        sink.flush()
+        assert sorted(sqlite.rows(columns="note")) == [("a",), ("b",)]
+        assert "change events in t have no key" in str(sink.waiting)
+        assert sink.offsets["t", 0] == delete.offset
+
+
 def test_a_difference_is_in_the_status_after_a_restart_and_until_a_snapshot(target: Db) -> None:
     events = Events()
     with target.sink(COPY, DEBEZIUM_SINK) as sink:

@@ -10,7 +10,7 @@ copy that has more in another table before it empties it.
 """
 # ruff: noqa: S608 - names are quoted, and values are the driver's literals
 
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import suppress
 from itertools import count, groupby
 from operator import attrgetter
@@ -132,12 +132,8 @@ class KeylessTables:
     def write(self, database: Database, records: Sequence[SinkRecord]) -> list[SinkRecord]:
         """Apply the keyless events of one partition. Return those whose table has a key. Raises ``TableError``."""
         session = Session(database, self._options, self._store)
-        by_origin: dict[tuple[str, str], list[SinkRecord]] = {}
-        for record in records:
-            by_origin.setdefault((record.topic, _origin_of(record)), []).append(record)
         others = []
-        for events in by_origin.values():
-            name = self._read(events[0], "after" if events[0].value["after"] else "before").table
+        for name, events in self._by_table(records):
             with about_table(database, name):
                 if _has_key(session, name):
                     others += events
@@ -150,6 +146,16 @@ class KeylessTables:
                     self._write_run(session, name, list(run))
         return others
 
+    def of_keyed_tables(self, database: Database, records: Sequence[SinkRecord]) -> list[SinkRecord]:
+        """Return what ``write`` does, for a held partition. Its hold already reports a table that cannot be read."""
+        session = Session(database, self._options, self._store)
+        others = []
+        for name, events in self._by_table(records):
+            with suppress(TableError), about_table(database, name):
+                if _has_key(session, name):
+                    others += events
+        return others
+
     def prepare_rebuild(self, session: Session, name: str) -> None:
         """Before a table gets a key, keep a user's rows, and drop the index for deletes. Raises ``TableError``."""
         if self._options.copies_keyless and (table := session.destinations.find(name)) is not None:
@@ -157,6 +163,14 @@ class KeylessTables:
                 drop_index(session.database, table)
                 if not _has_key(session, name) and (stored := self._position(session.database, name)) is not None:
                     self._store_position(session.database, name, _keep_foreign_rows(session, table, stored))
+
+    def _by_table(self, records: Sequence[SinkRecord]) -> Iterator[tuple[str, list[SinkRecord]]]:
+        """Yield the events of each source table, with the name of its copy."""
+        by_origin: dict[tuple[str, str], list[SinkRecord]] = {}
+        for record in records:
+            by_origin.setdefault((record.topic, _origin_of(record)), []).append(record)
+        for events in by_origin.values():
+            yield self._read(events[0], "after" if events[0].value["after"] else "before").table, events
 
     def _write_run(self, session: Session, name: str, records: list[SinkRecord]) -> None:
         database = session.database

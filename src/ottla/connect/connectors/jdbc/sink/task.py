@@ -226,7 +226,9 @@ class JdbcSinkTask(SinkTask):
         of_keyed_tables: set[int] = set()
         for partition, events in by_partition.items():
             try:
-                if not self._holds.covers(events[0]):
+                if self._holds.covers(events[0]):
+                    of_keyed_tables.update(map(id, self._keyless_tables.of_keyed_tables(session.database, events)))
+                else:
                     of_keyed_tables.update(map(id, self._keyless_tables.write(session.database, events)))
             except TableError as error:
                 self._hold({partition: events[0].offset}, error)
