@@ -237,11 +237,14 @@ class Partition:
         """Fail all waiting and all later requests, because the log cannot be trusted any more."""
         self._end_service(ErrorCode.KAFKA_STORAGE_ERROR, reason)
 
-    def set_deleted(self) -> None:
-        """Fail all requests: the topic was deleted, or this broker no longer has a replica."""
+    def set_deleted(self, *, is_moved: bool) -> None:
+        """Fail all requests: the topic was deleted, or the replica was moved to another broker."""
         self.hurry_flush()
         self._ledger = None
-        self._end_service(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic_partition} was deleted")
+        if is_moved:
+            self._end_service(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic_partition} was moved to other brokers")
+        else:
+            self._end_service(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic_partition} was deleted")
 
     def replace_log(self, log: Log) -> None:
         """Continue with ``log``, a copy in another log directory that has the same records, flushed at least as far."""

@@ -509,6 +509,20 @@ def test_a_wait_that_begins_after_the_leadership_moved_fails(make_bench, one_led
     asyncio.run(main())
 
 
+def test_a_leader_whose_replica_is_moved_away_does_not_call_the_partition_unknown(make_bench, one_led, make_batch):
+    async def main():
+        bench = make_bench(FlushPolicy.AUTO)
+        bench.publish(orders=[one_led()])
+        partition = bench.partitions.get("orders", 0)
+        append(partition, make_batch(b"a"))
+        waiting = partition.wait_acknowledged(0)
+        bench.publish(orders=[replace(one_led(epoch=1, partition_epoch=1), leader=2, replicas=(2,), isr=(2,))])
+        assert waiting.exception().code is ErrorCode.NOT_LEADER_OR_FOLLOWER
+        await bench.flushes.flush()
+
+    asyncio.run(main())
+
+
 def test_what_was_decided_before_a_kill_is_stable_after_it(make_bench, one_led, make_batch):
     """Though nothing is appended any more that would move the high watermark."""
 
