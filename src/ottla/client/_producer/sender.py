@@ -378,8 +378,8 @@ class Sender:
 
         - It is too large and is divisible: split it.
         - Its sequence numbers are refused, and an earlier batch is unfinished: send it again after a pause.
-        - Its sequence numbers are refused, no earlier batch is unfinished, and there is a gap or this was the first
-          attempt: send it with new numbers in the next epoch. A transaction gives it up.
+        - Its sequence numbers are refused, no earlier batch is unfinished, and there is a gap or no attempt can be in
+          the log: send it with new numbers in the next epoch. A transaction gives it up.
         - The error is retriable and retries are left: send it again after a pause.
         - Else: give it up.
         """
@@ -395,7 +395,7 @@ class Sender:
         retry = code.retriable and batch.retries < self.settings.retries
         if code in NUMBERS_REFUSED and self.settings.idempotent and in_time:
             oldest = queue.oldest_sent(batch)
-            if oldest and self._transaction is None and (queue.gap or batch.attempts == 1):
+            if oldest and self._transaction is None and (queue.gap or batch.attempts == 1 or not batch.in_doubt):
                 # The batch is not in the log, and no earlier batch can still get there.
                 queue.refuse(batch)
                 return

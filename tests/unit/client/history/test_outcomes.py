@@ -83,6 +83,7 @@ class Leader(ScriptedCluster):
         ([ErrorCode.REQUEST_TIMED_OUT, CONFLICT], None, OutcomeUnknownError),  # The winner's transaction is open.
         ([ErrorCode.REQUEST_TIMED_OUT, ErrorCode.UNKNOWN_PRODUCER_ID], None, OutcomeUnknownError),
         ([ErrorCode.REQUEST_TIMED_OUT, ErrorCode.MESSAGE_TOO_LARGE], None, OutcomeUnknownError),
+        ([ErrorCode.NOT_ENOUGH_REPLICAS, ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER, ErrorCode.NONE], None, None),
         ([ErrorCode.MESSAGE_TOO_LARGE], None, RecordTooLargeError),
         ([ErrorCode.UNKNOWN_SERVER_ERROR], None, OutcomeUnknownError),
         ([ErrorCode.NOT_ENOUGH_REPLICAS], None, KafkaTimeoutError),
