@@ -76,7 +76,8 @@ class ExactCopy:
     def _write(self) -> None:
         from confluent_kafka import Producer
 
-        producer = Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True, "linger.ms": 5})
+        # Pipelined batches can be written twice when Apache Kafka takes over a partition (librdkafka issue 4953).
+        producer = Producer({"bootstrap.servers": self.bootstrap, "enable.idempotence": True, "max.in.flight": 1})
         while self._is_writing:
             producer.produce(SOURCE, str(self._sent), on_delivery=self._delivered)
             self._sent += 1

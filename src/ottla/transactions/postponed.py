@@ -11,7 +11,7 @@ from typing import Final, TypeAlias
 from msgspec import Struct
 
 from ottla.model import Uuid
-from ottla.records.batch import BatchHeader
+from ottla.records.batch import TRANSACTIONAL_FLAG, BatchHeader
 from ottla.transactions.producer_state import ProducerStateTable
 from ottla.wire.errors import ErrorCode, KafkaError
 
@@ -76,6 +76,21 @@ class PostponedBatches:
             ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER if is_given_up else ErrorCode.NOT_ENOUGH_REPLICAS,
             f"Producer {header.producer_id} must first retry its batch with sequence number {postponed.sequence}",
         )
+
+    def check_gap(self, place: Place, header: BatchHeader, producers: ProducerStateTable, inherited_end: int) -> None:
+        """Raise as ``check`` does for a batch that is out of order, if the previous leader may have postponed the
+        missing ones: one of the producer's last five batches is before ``inherited_end``.
+
+        A transaction needs no such wait, because its abort hides repeated records.
+        """
+        state = producers.get(header.producer_id)
+        if state is None or state.producer_epoch != header.producer_epoch or header.attributes & TRANSACTIONAL_FLAG:
+            return
+        is_awaited = (place, header.producer_id, header.producer_epoch) in self.batches
+        is_inherited = any(batch.last_offset < inherited_end for batch in state.batches)
+        if is_inherited and header.base_sequence > state.last_sequence and not is_awaited:
+            self._await(place, header, _Postponed(state.last_sequence + 1, by_leader=True))
+            self.check(place, header, producers)
 
     def expire(self) -> None:
         """Forget the refusals from before the previous call. The batches behind them have long arrived."""

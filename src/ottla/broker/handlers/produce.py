@@ -10,7 +10,8 @@ Behaviour:
 - The coordinators' topics answer INVALID_TOPIC_EXCEPTION, as in Apache Kafka except to the client id __admin_client.
 - A partition whose disks are at their reserve answers KAFKA_STORAGE_ERROR (``broker.logs.admission``).
 - After a retriable error, the later batches of that idempotent producer get NOT_ENOUGH_REPLICAS until it retries
-  (``transactions.postponed``). Apache Kafka appends them if it has no state of the producer.
+  (``transactions.postponed``). Apache Kafka appends them if it has no state of the producer. A new leader can answer
+  a gap in the sequence numbers likewise, because the previous one may have refused the missing batches.
 - With schema validation, a batch may be appended after the others of its request (``broker.schemas.validation``). It
   gets INVALID_RECORD, or NOT_ENOUGH_REPLICAS if the registry cannot be asked about an unknown schema.
 - Records of a transaction need a transactional id, or the answer is TRANSACTIONAL_ID_AUTHORIZATION_FAILED. Before the
@@ -256,6 +257,9 @@ class ProduceHandler:
         except KafkaError as error:
             if error.code not in WITHOUT_LOG_START:
                 result.log_start_offset = partition.log.log_start_offset
+            if error.code is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER:
+                log = partition.log
+                self.postponed.check_gap(log.topic_partition, header, log.producers, partition.inherited_end)
             if not isinstance(error, OffsetConflict):
                 raise
             assert group is not None

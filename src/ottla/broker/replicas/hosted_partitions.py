@@ -290,7 +290,7 @@ class Partitions:
         for changed, index, before, now in delta.changed_partitions():
             key = TopicPartition(changed.name, index)
             if self._node_id not in now.replicas:
-                self._drop(key, is_moved=True)
+                self._drop(key, ErrorCode.NOT_LEADER_OR_FOLLOWER)
                 continue
             waiting = self._backlog.pop(key, None)
             new = waiting.new if waiting is not None else before is None and self._caught_up
@@ -383,16 +383,17 @@ class Partitions:
         for index in range(len(topic.partitions)):
             key = TopicPartition(topic.name, index)
             self._offline.pop(key, None)
-            self._drop(key, is_moved=False)
+            self._drop(key, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 
-    def _drop(self, key: TopicPartition, *, is_moved: bool) -> None:
+    def _drop(self, key: TopicPartition, code: ErrorCode) -> None:
+        """Stop serving a replica. Its waiting requests get ``code``."""
         self._backlog.pop(key, None)
         if self._lacked_space.pop(key, None) is not None:
             self._offline.pop(key, None)
         partition = self._partitions.pop(key, None)
         if partition is not None:
             self._deleted_logs[key] = None
-            partition.set_deleted(is_moved=is_moved)
+            partition.set_deleted(code)
             self._to_check.pop(partition, None)
 
     def _delete_logs(self, *first: TopicPartition) -> None:

@@ -28,7 +28,7 @@ from ottla.broker.replicas.append_group import AppendGroup, AppendResult, Append
 from ottla.broker.replicas.append_rules import Headers, marker_batch, record_refusal
 from ottla.broker.replicas.isolation import HIGH_WATERMARK, LOG_END, Isolation
 from ottla.broker.replicas.partition_protocols import Flushes, FollowerFetch, Marker
-from ottla.broker.replicas.partition_state import state_of
+from ottla.broker.replicas.partition_state import epoch_error, state_of
 from ottla.broker.replicas.purgatory import DataWaiters, IdleWatchers, InvisibleAppends, OffsetWaiters, Resolve
 from ottla.config.log import LogConfig
 from ottla.metadata.image import PartitionImage
@@ -96,6 +96,8 @@ class Partition:
         self.leader_id = -1
         self.leader_epoch = NO_EPOCH
         self.partition_epoch = NO_EPOCH
+        self.inherited_end = 0
+        """The log end offset at which this broker took over cleanly and directly from another leader, or 0."""
         self._node_id = node_id
         self._settings = settings
         self._eligible = eligible
@@ -208,6 +210,8 @@ class Partition:
         new_term = image.leader_epoch != self.leader_epoch
         if new_term:
             self.is_self_fenced = False
+        if image.leader == self._node_id != self.leader_id:
+            self.inherited_end = 0 if self.leader_id < 0 or image.recovering else self.log.log_end_offset
         self.leader_id = image.leader
         self.leader_epoch = image.leader_epoch
         self.partition_epoch = image.partition_epoch
@@ -237,14 +241,11 @@ class Partition:
         """Fail all waiting and all later requests, because the log cannot be trusted any more."""
         self._end_service(ErrorCode.KAFKA_STORAGE_ERROR, reason)
 
-    def set_deleted(self, *, is_moved: bool) -> None:
+    def set_deleted(self, code: ErrorCode) -> None:
         """Fail all requests: the topic was deleted, or the replica was moved to another broker."""
         self.hurry_flush()
         self._ledger = None
-        if is_moved:
-            self._end_service(ErrorCode.NOT_LEADER_OR_FOLLOWER, f"{self.topic_partition} was moved to other brokers")
-        else:
-            self._end_service(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"{self.topic_partition} was deleted")
+        self._end_service(code, f"this broker's replica of {self.topic_partition} was deleted")
 
     def replace_log(self, log: Log) -> None:
         """Continue with ``log``, a copy in another log directory that has the same records, flushed at least as far."""
@@ -269,11 +270,8 @@ class Partition:
 
     def check_leader_epoch(self, current_leader_epoch: int) -> None:
         """Raise ``KafkaError`` if a request's leader epoch is not the current one. A request may leave it out (-1)."""
-        if current_leader_epoch in (NO_EPOCH, self.leader_epoch):
-            return
-        if current_leader_epoch < self.leader_epoch:
-            raise KafkaError(ErrorCode.FENCED_LEADER_EPOCH, f"the leader epoch is {self.leader_epoch} by now")
-        raise KafkaError(ErrorCode.UNKNOWN_LEADER_EPOCH, f"the leader epoch is still {self.leader_epoch}")
+        if current_leader_epoch not in (NO_EPOCH, self.leader_epoch):
+            raise epoch_error(current_leader_epoch, self.leader_epoch)
 
     # -- append ------------------------------------------------------------------------------------------------------
 
@@ -694,9 +692,8 @@ class Partition:
         visible_bytes = self._invisible.advance(high_watermark)
         ends_transaction = self.log.producers.record_high_watermark(high_watermark)
         if ends_transaction or not visible_bytes:
-            # The marker of a transaction also makes older records visible, whose bytes were counted before. The bytes
-            # of records from before this start of the broker were never counted. Only reading again shows how many
-            # there are.
+            # The marker of a transaction also makes older records visible, whose bytes were counted before. Those of
+            # records from before this start of the broker were never counted. Only reading again shows their number.
             self.data_waiters.notify_changed()
         else:
             self.data_waiters.notify(visible_bytes)

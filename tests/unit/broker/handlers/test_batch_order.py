@@ -181,3 +181,23 @@ async def test_a_refusal_without_a_retry_is_forgotten(start):
     assert await broker.send(1) is WAIT
     broker.bench.partitions.postponed.expire()
     assert await broker.send(1) is ErrorCode.NONE
+
+
+async def test_a_new_leader_waits_for_the_batches_that_the_old_one_has_refused(start):
+    broker = start()
+    assert await broker.send(0) is ErrorCode.NONE
+    broker.other_leader()()
+    assert [await broker.send(sequence) for sequence in range(2, 7)] == [WAIT] * 5
+    assert [await broker.send(sequence) for sequence in (1, 3)] == [ErrorCode.NONE, WAIT]
+    assert [await broker.send(sequence) for sequence in range(7)] == [ErrorCode.NONE] * 7
+    assert broker.partition.log.log_end_offset == 7
+    assert await broker.send(9) is ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER
+
+
+@pytest.mark.parametrize(("is_unclean", "waits"), [(False, 5), (True, 0)])
+async def test_a_new_leader_reports_a_gap_that_no_retry_fills(start, is_unclean, waits):
+    broker = start()
+    assert await broker.send(0) is ErrorCode.NONE
+    broker.other_leader()(recovering=is_unclean)
+    answers = [await broker.send(2) for _ in range(waits + 2)]
+    assert answers == [WAIT] * waits + [ErrorCode.OUT_OF_ORDER_SEQUENCE_NUMBER] * 2
