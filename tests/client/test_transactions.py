@@ -318,7 +318,7 @@ def test_a_producer_that_the_coordinator_has_forgotten_goes_on_after_an_abort(ru
     from ottla.testing import KafkaBroker
 
     config = {
-        "transactional.id.expiration.ms": "100",
+        "transactional.id.expiration.ms": "2000",
         "transaction.remove.expired.transaction.cleanup.interval.ms": "100",
     }
 
