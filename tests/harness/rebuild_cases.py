@@ -87,6 +87,21 @@ def rows_get_the_new_key_from_their_values_without_a_backfill(store: Store) -> N
     assert values(store, "code", "n") == [("c0", 1), ("c2", 2)]
 
 
+def a_deleted_row_stays_deleted_when_rows_without_the_new_key_are_given_up(store: Store) -> None:
+    with Pipeline(store.settings) as copy, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(plan, "SNAPSHOT_SECONDS", 0.0)
+        copy.write(id=1, n=0)
+        copy.settle()
+        copy.write("nr", nr=2, n=0)
+        copy.write("nr", nr=3, n=0)
+        copy.delete(nr=3)
+        copy.run()
+        assert "the topic has 1 row without the new key's columns" in copy.status
+        store.drop("t")
+        copy.settle()
+    assert values(store, "nr", "n") == [(2, 0)]
+
+
 def a_key_from_values_can_change_again(store: Store) -> None:
     with Pipeline(store.settings) as copy, pytest.MonkeyPatch.context() as patch:
         patch.setattr(plan, "SNAPSHOT_SECONDS", 0.0)
@@ -211,6 +226,7 @@ CASES: list[Callable[[Store], None]] = [
     several_tasks_follow_a_new_key_and_new_types,
     a_rebuild_waits_for_the_backfill_and_holds_up_no_other_table,
     rows_get_the_new_key_from_their_values_without_a_backfill,
+    a_deleted_row_stays_deleted_when_rows_without_the_new_key_are_given_up,
     a_key_from_values_can_change_again,
     foreign_rows_are_removed_only_on_request,
     a_row_that_is_added_during_a_rebuild_is_not_lost,

@@ -169,7 +169,7 @@ class TableTarget:
         converted = ([(change, self._row(change, converters[change.layout])) for change in batch] for batch in batches)
         # Keys of different types or columns can be the same in the new table.
         has_one_key = len({sample.layout.fields[: sample.layout.key_size] for sample in samples}) == 1
-        if has_one_key and not any(sample.layout.is_outdated for sample in samples):
+        if has_one_key and not any(sample.layout.is_outdated or sample.action == "delete" for sample in samples):
             row_batches: Iterator[list[Row]] = ([row for _, row in batch] for batch in converted)
         else:
             row_batches = _last_of_each_key(converted, keys)

@@ -43,7 +43,7 @@ class Target(Protocol):
         ...
 
     def load(self, samples: Sequence[Change], batches: Iterable[Sequence[Change]]) -> Steps:
-        """Write the new version, and yield after each batch. A later change replaces one with the same key.
+        """Write the new version, and yield after each batch. A change replaces or deletes the row of its key.
 
         ``samples`` has a change of each layout. The first is the newest, and gives the table its key. Without any,
         the new version is the old one without its rows.
