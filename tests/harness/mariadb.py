@@ -70,7 +70,11 @@ class Mariadb:
         settings = {**fixed, "init-file": home / "account.sql", **self.settings}
         options = [f"--{name}={value}" for name, value in settings.items()]
         self._process = spawn([str(self.binary), *self._options, *options], stderr=home / "log")
-        wait_until(self._is_ready, seconds=START_SECONDS, what="MariaDB to serve", pause=0.05)
+        try:
+            wait_until(self._is_ready, seconds=START_SECONDS, what=f"{self.binary.name} to serve", pause=0.05)
+        except TimeoutError as error:
+            error.add_note((home / "log").read_text()[-2000:])
+            raise
 
     def stop(self) -> None:
         """Shut the server down in order."""
