@@ -54,6 +54,14 @@ class _Form(NamedTuple):
     placeholders: list[tuple[int, tuple[Any, ...]]]
 
 
+class _KeyStart(NamedTuple):
+    """The first row that a topic has with some key fields."""
+
+    timestamp: int
+    names: list[str]
+    """Those of the fields, sorted."""
+
+
 class LatestRows:
     """Also keeps the keys that records have in the old table, and those of its rows that no record accounts for."""
 
@@ -70,6 +78,8 @@ class LatestRows:
         self._key_numbers: dict[object, int] = {}
         self._topic_numbers: dict[str, int] = {}
         self._newest: dict[Version, tuple[int, int]] = {}
+        self._key_starts: dict[int, dict[int, _KeyStart]] = {}
+        """By the numbers of the topic and of the key."""
         self._sequence = count()
 
     def close(self) -> None:
@@ -102,7 +112,7 @@ class LatestRows:
         form = self._form(change.layout, change.action == "delete")
         values = change.values
         version = form.version
-        identity = _encoded(repr([form.key_number, *(values[position] for position in form.key_positions)]))
+        identity = _identity(form.key_number, (values[position] for position in form.key_positions))
         if unavailable := [position for position, forms in form.placeholders if values[position] in forms]:
             version, values = self._completed(identity, version, values, unavailable)
         entry = (values, topic, record.partition, record.offset)
@@ -111,6 +121,10 @@ class LatestRows:
             self._register(Latest(version, *entry))
         if timestamp >= self._newest[version][0]:
             self._newest[version] = (timestamp, next(self._sequence))
+        starts = self._key_starts.setdefault(topic_number, {})
+        if not version.is_delete and (form.key_number not in starts or timestamp < starts[form.key_number].timestamp):
+            names = [version.fields[position].name for position in form.key_positions]
+            starts[form.key_number] = _KeyStart(timestamp, names)
         row = (identity, self._numbers[version], timestamp, topic_number, pickle.dumps(entry))
         self._connection.execute("INSERT OR REPLACE INTO latest VALUES (?, ?, ?, ?, ?)", row)
 
@@ -122,20 +136,41 @@ class LatestRows:
         ]
 
     def batches(self, versions: Iterable[Version], *, is_ordered: bool) -> Iterator[list[Latest]]:
-        """Yield the records of some versions, if ``is_ordered`` the oldest first. Nothing may be added meanwhile."""
+        """Yield the records of some versions, if ``is_ordered`` the oldest first. Nothing may be added meanwhile.
+
+        Rows that were changed under a later key are left out.
+        """
         numbers = ", ".join(str(self._numbers[version]) for version in versions)
         order = "timestamp, rowid" if is_ordered else "rowid"
-        query = f"SELECT version, record FROM latest WHERE version IN ({numbers}) ORDER BY {order}"  # noqa: S608
+        query = f"SELECT version, timestamp, topic, record FROM latest WHERE version IN ({numbers}) ORDER BY {order}"  # noqa: S608
         batch = []
         size_bytes = 0
-        for number, entry in self._connection.execute(query):
-            batch.append(self._unpacked(number, entry))
+        for number, timestamp, topic_number, entry in self._connection.execute(query):
+            latest = self._unpacked(number, entry)
+            if not self._was_changed_under_later_key(latest, timestamp, topic_number):
+                batch.append(latest)
             size_bytes += len(entry)
             if len(batch) >= _BATCH_RECORDS or size_bytes >= _BATCH_BYTES:
                 yield batch
                 batch = []
                 size_bytes = 0
         yield batch
+
+    def _was_changed_under_later_key(self, latest: Latest, timestamp: int, topic_number: int) -> bool:
+        """Return True if a row was updated or deleted under a key that its topic began to use after the row.
+
+        Earlier keys do not count, because a backfill deletes those of rows that still exist.
+        """
+        for key_number, start in self._key_starts[topic_number].items():
+            if start.timestamp <= timestamp or latest.version.is_delete:
+                continue
+            row = {field.name: value for field, value in zip(latest.version.fields, latest.values, strict=True)}
+            if all(name in row for name in start.names):
+                identity = _identity(key_number, (row[name] for name in start.names))
+                query = "SELECT 1 FROM latest WHERE identity = ? AND topic = ? AND timestamp > ?"
+                if self._connection.execute(query, (identity, topic_number, timestamp)).fetchone():
+                    return True
+        return False
 
     def _compile(self, layout: Layout, is_delete: bool) -> _Form:
         version = Version(layout.fields, layout.key_size, is_delete)
@@ -181,6 +216,10 @@ class LatestRows:
 
     def _unpacked(self, number: int, entry: bytes) -> Latest:
         return Latest(self._versions[number], *pickle.loads(entry))  # noqa: S301 - only this object has written it
+
+
+def _identity(key_number: int, values: Iterable[Any]) -> bytes:
+    return _encoded(repr([key_number, *values]))
 
 
 def _encoded(identity: str) -> bytes:
