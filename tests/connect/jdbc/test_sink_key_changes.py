@@ -59,12 +59,26 @@ class SourceTable:
         self._copy.delete("t", **{column: row[column] for column in self._key.split()})
 
 
-@pytest.mark.parametrize("backfills", [True, False])
-@pytest.mark.parametrize("seed", seeds.several(8))
-def test_the_copy_equals_the_table(sqlite: Db, monkeypatch: pytest.MonkeyPatch, seed: int, backfills: bool) -> None:
+@pytest.fixture(autouse=True)
+def _no_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(plan, "SNAPSHOT_SECONDS", 0.0)
     monkeypatch.setattr(task, "_BUSY_TURN_SECONDS", 3600.0)
     monkeypatch.setattr(task, "_IDLE_TURN_SECONDS", 3600.0)
+
+
+def test_a_backfill_that_returns_to_a_key_deletes_no_row(sqlite: Db) -> None:
+    with Pipeline(SETTINGS | {"connection.url": sqlite.url}) as copy:
+        copy.write("a", a=1, b=2)
+        copy.settle()
+        copy.write("b", a=1, b=2)
+        copy.delete(b=2)
+        copy.settle()
+    assert sqlite.rows(columns="a, b") == [(1, 2)]
+
+
+@pytest.mark.parametrize("backfills", [True, False])
+@pytest.mark.parametrize("seed", seeds.several(8))
+def test_the_copy_equals_the_table(sqlite: Db, seed: int, backfills: bool) -> None:
     rng = Random(seed)
     with Pipeline(SETTINGS | {"connection.url": sqlite.url}, partitions=rng.choice([1, 3])) as copy:
         table = SourceTable(copy, rng)
@@ -79,5 +93,6 @@ def test_the_copy_equals_the_table(sqlite: Db, monkeypatch: pytest.MonkeyPatch, 
                 change()
                 if rng.random() < 0.2:
                     copy.run()
+        table.insert()  # A copy has the key of the newest row that exists.
         copy.settle()
     assert sorted(sqlite.rows(columns="a, b, c")) == sorted(tuple(row.values()) for row in table.rows)

@@ -135,11 +135,13 @@ class LatestRows:
             for version, number in self._numbers.items()
         ]
 
-    def batches(self, versions: Iterable[Version], *, is_ordered: bool) -> Iterator[list[Latest]]:
+    def batches(self, versions: Sequence[Version], *, is_ordered: bool) -> Iterator[list[Latest]]:
         """Yield the records of some versions, if ``is_ordered`` the oldest first. Nothing may be added meanwhile.
 
-        Rows that were changed under a later key are left out.
+        The first version has the table's key. A row with another is left out if it was changed under a later key. One
+        with the table's key stays, because a backfill that returns to that key deletes the later ones.
         """
+        outdated = {self._numbers[version] for version in versions if version.key != versions[0].key}
         numbers = ", ".join(str(self._numbers[version]) for version in versions)
         order = "timestamp, rowid" if is_ordered else "rowid"
         query = f"SELECT version, timestamp, topic, record FROM latest WHERE version IN ({numbers}) ORDER BY {order}"  # noqa: S608
@@ -147,7 +149,7 @@ class LatestRows:
         size_bytes = 0
         for number, timestamp, topic_number, entry in self._connection.execute(query):
             latest = self._unpacked(number, entry)
-            if not self._was_changed_under_later_key(latest, timestamp, topic_number):
+            if not (number in outdated and self._was_changed_under_later_key(latest, timestamp, topic_number)):
                 batch.append(latest)
             size_bytes += len(entry)
             if len(batch) >= _BATCH_RECORDS or size_bytes >= _BATCH_BYTES:
@@ -162,7 +164,7 @@ class LatestRows:
         Earlier keys do not count, because a backfill deletes those of rows that still exist.
         """
         for key_number, start in self._key_starts[topic_number].items():
-            if start.timestamp <= timestamp or latest.version.is_delete:
+            if start.timestamp <= timestamp:
                 continue
             row = {field.name: value for field, value in zip(latest.version.fields, latest.values, strict=True)}
             if all(name in row for name in start.names):
