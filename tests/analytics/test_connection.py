@@ -230,8 +230,9 @@ def test_a_displaced_result_never_seems_complete(connection, topic):
             read()
 
 
-def test_errors_of_duckdb_keep_their_class_in_arrow(connection):
-    with pytest.raises(duckdb.ConversionException):
+def test_errors_of_duckdb_keep_their_class_in_arrow(ottla_bootstrap):
+    # DuckDB 1.5 sometimes reports the error of another thread as an interrupt.
+    with connect(ottla_bootstrap, threads=1) as connection, pytest.raises(duckdb.ConversionException):
         connection.sql("SELECT (range // 20000)::TINYINT FROM range(3000000)").arrow()
 
 

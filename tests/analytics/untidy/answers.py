@@ -21,7 +21,7 @@ from ottla.client.sync import Producer
 
 TOLERANCE = 1e-9
 """DuckDB computes with floats, where a topic's fractions may be exact."""
-LOCAL_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
+ISO_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+Z)?")
 
 
 def send_lines(bootstrap: str, topic: str, lines: list[bytes]) -> None:
@@ -51,7 +51,10 @@ def differences(bootstrap: str, topic: str, file: Path, rng: Random, count: int)
 
 
 def _convert_timestamps(original: duckdb.DuckDBPyConnection, name: str) -> None:
-    """DuckDB mostly reads ISO timestamps as text if only some have a `T`. That text has the wrong order."""
+    """DuckDB mostly reads ISO timestamps as text if only some have a `T`. That text has the wrong order.
+
+    DuckDB 1.5 also reads some with a fraction as text.
+    """
     table = original.table(name)
     for column, kind in zip(table.columns, table.types, strict=True):
         if "VARCHAR" in str(kind):
@@ -70,7 +73,7 @@ def _with_timestamps(kind: DuckDBPyType, values: list[Any]) -> DuckDBPyType:
     if kind.id == "list":
         [(_, child)] = kind.children
         return duckdb.list_type(_with_timestamps(child, [element for value in values for element in value]))
-    return TIMESTAMP if str(kind) == "VARCHAR" and values and all(map(LOCAL_TIMESTAMP.fullmatch, values)) else kind
+    return TIMESTAMP if str(kind) == "VARCHAR" and values and all(map(ISO_TIMESTAMP.fullmatch, values)) else kind
 
 
 def _compare(statement: str, connection: Connection, original: duckdb.DuckDBPyConnection) -> Iterator[str]:
