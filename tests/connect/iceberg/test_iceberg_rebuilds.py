@@ -22,7 +22,13 @@ from harness.change_pipeline import (
     resume_late,
 )
 from harness.iceberg_lake import Lake
-from harness.rebuild_cases import CASES, Store, remove_time_limits, values
+from harness.rebuild_cases import (
+    CASES,
+    Store,
+    a_deleted_row_stays_deleted_when_rows_without_the_new_key_are_given_up,
+    remove_time_limits,
+    values,
+)
 from ottla.client import ErrorCode, KafkaError
 from ottla.connect.tasks.input import TaskInput
 
@@ -199,3 +205,8 @@ def test_a_value_that_no_new_table_would_hold_is_changed_in_the_source(store: St
         copy.tasks[0].task.rebuild("shop.t")  # type: ignore[attr-defined]
         copy.settle()
     assert [row["n"].year for row in store.rows("t")] == [1970]
+
+
+def test_a_delete_is_not_loaded_as_a_row(store: Store) -> None:
+    """A brief run has only some of `CASES`, and must have this one."""
+    a_deleted_row_stays_deleted_when_rows_without_the_new_key_are_given_up(store)
