@@ -186,7 +186,7 @@ class Upstream:
 
     def abandoned_backlogs(self, lookup: Lookup) -> set[str]:
         """Return the abandoned groups that have unprocessed input, which the reader would wait for."""
-        if self._reads_one_unsorted_topic():
+        if self._reads_one_unsorted_topic() and not self._awaits_first_records(lookup):
             return set()
         return {
             group
@@ -319,15 +319,25 @@ class Upstream:
             for task in self._tasks_of(*writers):
                 time = metadata[task].get(order_time_key(topic), NO_TIME) - self._ordering.leads.get(topic, 0)
                 times[task] = min(times.get(task, inf), max(time, NO_TIME))
-        # The only input of a task needs no watermark if it is in order. Whether it is shows in the writers' first
-        # commit, which without exactly-once comes after their first records.
-        if self._reads_one_unsorted_topic() and any(time > NO_TIME for time in times.values()):
-            return dict.fromkeys(times, inf)
+        # The only input of a task needs no watermark if it is in order. Whether it is shows in the first commit of each
+        # writer: the keys of one can stay in its own partition by chance.
+        if self._reads_one_unsorted_topic():
+            return {task: inf if time > NO_TIME else time for task, time in times.items()}
         return times
 
     def _reads_one_unsorted_topic(self) -> bool:
         topic, *others = self._reader.inputs
         return not others and topic not in self._repartitions and topic not in self._ordering.sorted_inputs
+
+    def _awaits_first_records(self, lookup: Lookup) -> bool:
+        """Return True if a writer has a backlog, and has committed no record to the reader's input yet."""
+        return any(
+            lookup.committed_offset(task.stage.group, place) < lookup.end_offset(place)
+            for topic, writers in self._inputs.items()
+            for task in self._tasks_of(*writers)
+            if order_time_key(topic) not in lookup.processor_metadata(task)
+            for place in (TopicPartition(source, task.partition) for source in task.stage.inputs)
+        )
 
     def _writer_count(self, topic: str) -> int:
         return len(self._tasks_of(*self._inputs[topic]))
