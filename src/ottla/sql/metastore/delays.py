@@ -115,12 +115,11 @@ class Delays:
             return replace(join, buffer=steps.Buffer(name=f"{join.name}-order")) if waits else join
         if versions != "always" or join.within is not None:
             return _with_inputs(join, lambda side: self._planned(side, "never"))
-        has_windows = any(source.window is not None for source in steps.relations_of(join.left))
         join = replace(
             join,
             left=self._planned(join.left, versions),
             right=self._planned(join.right, versions),
-            versioned=join.foreign_key is not None and not has_windows,
+            versioned=join.foreign_key is not None and not _has_windowed_keys(join.left),
         )
         return _sorted(join, f"{join.name}-result-order") if self._is_delayed(join) else join
 
@@ -199,6 +198,13 @@ def _sorted(table: steps.Step, name: str) -> steps.Step:
         buffer=steps.Buffer(name=f"{table.name}-order"),
         result_buffer=steps.Buffer(name=name),
     )
+
+
+def _has_windowed_keys(side: steps.Step) -> bool:
+    """Of the left side of a join of tables. A subquery before it may have added windows, or aggregated them."""
+    while not isinstance(side, steps.Materialize):
+        side = steps.inputs_of(side)[0]
+    return side.key.window is not None
 
 
 def _is_sorted(table: steps.Step) -> bool:
