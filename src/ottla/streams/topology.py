@@ -62,6 +62,8 @@ class Node(Struct, kw_only=True, eq=False):
     """Whether its records get other keys, although its label is that of a step that keeps them."""
     deletes_erased_keys: bool = False
     """Whether it aggregates events by their keys, so that an erasure deletes one row (``operators/erasures``)."""
+    merges_streams: bool = False
+    """Whether its parents are the streams of ``Stream.merge``, and not the sides of one operation."""
     ends_table: bool = False
     """Whether its children take the changes of a table as a stream, so that their functions get deletions as None."""
     value_use: Literal["none", "read", "own"] = "own"

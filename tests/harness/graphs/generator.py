@@ -62,16 +62,29 @@ OPERATORS = (
 )
 
 
-def generate_graph(seed: int, records: int, start_ms: int = START_MS) -> Graph:
+class Shape(NamedTuple):
+    subquery_share: float
+    reuse_share: float
+    """How often the second input of an operator is a relation that the graph has already."""
+    operators: tuple[Operator, ...]
+
+
+CHAINS = Shape(0.2, 0.4, OPERATORS)
+DIAMONDS = Shape(0.7, 0.9, (*OPERATORS, Operator(joins.union, ("stream", "stream"), 20)))
+"""Many of its queries read a source on several paths."""
+
+
+def generate_graph(seed: int, records: int, start_ms: int = START_MS, shape: Shape = CHAINS) -> Graph:
     """Draw a graph whose names begin with ``g`` and the seed. It has up to so many ``records`` that are compared."""
     random = Random(seed)
     while True:
-        if graph := _Generator(random, f"g{seed}", start_ms).graph(records):
+        if graph := _Generator(random, f"g{seed}", start_ms, shape).graph(records):
             return graph
 
 
 class _Generator:
-    def __init__(self, random: Random, prefix: str, start_ms: int) -> None:
+    def __init__(self, random: Random, prefix: str, start_ms: int, shape: Shape) -> None:
+        self._shape = shape
         self._random = random
         self._prefix = prefix
         self._start_ms = start_ms
@@ -104,7 +117,7 @@ class _Generator:
 
     def _operation(self, source: Relation) -> Operation:
         random = self._random
-        fitting = [operator for operator in OPERATORS if source.kind in operator.inputs]
+        fitting = [operator for operator in self._shape.operators if source.kind in operator.inputs]
         if source.order is None:
             fitting = [operator for operator in fitting if operator.draw is not operators.over]
         if source.subquery is not None:  # A second table with the same windows may not exist.
@@ -122,7 +135,9 @@ class _Generator:
         if kind == "windows":
             return self._random.choice([relation for relation in self._relations if relation.extent == first.extent])
         existing = [relation for relation in self._relations if relation.kind == kind]
-        return self._random.choice(existing) if existing and self._random.random() < 0.4 else self._source(kind)
+        if existing and self._random.random() < self._shape.reuse_share:
+            return self._random.choice(existing)
+        return self._source(kind)
 
     def _source(self, kind: Kind) -> Relation:
         random = self._random
@@ -164,7 +179,7 @@ class _Generator:
         self._delays_max = max(self._delays_max, result.delays)
         has_readers = operation.tolerance is None
         may_nest = has_readers and operation.inserted is None and len(self._unwritten) <= SUBQUERIES_MAX
-        if may_nest and self._random.random() < 0.2:
+        if may_nest and self._random.random() < self._shape.subquery_share:
             if result.kind == "final windows":
                 result = replace(result, kind="stream", extent=None, history=None)
             return replace(result, subquery=operation.select)

@@ -14,7 +14,7 @@ import pytest
 
 from harness import seeds
 from harness.event_time import simulation
-from harness.graphs.generator import generate_graph
+from harness.graphs.generator import CHAINS, DIAMONDS, Shape, generate_graph
 from harness.graphs.graph import differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.simulated import build_for_inputs, builds, planned, simulate
@@ -36,14 +36,22 @@ FORWARDS_SORTED_INPUT = 3246
 """A seed that has failed once: its graph repartitions a topic that it reads by event time."""
 MERGES_WITH_A_JOIN = 88618815
 """Another: one branch of a UNION ALL is a join, whose topics have more partitions than the other branch's."""
+MERGES_WITH_ITS_SOURCE = 332371346003
+"""Another: one branch of a UNION ALL repartitions the topic that the other reads."""
+AGGREGATES_WINDOWS = 103
+"""Of ``DIAMONDS``: a stream is joined with a foreign-key join, whose left side is a total of windows."""
+SHUFFLES_IN_ONE_TASK = 631
+"""Of ``DIAMONDS``: only the slowest task of a query writes other partitions than its own."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
-async def faults(seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: bool = False) -> list[str]:
+async def faults(
+    seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: bool = False, shape: Shape = CHAINS
+) -> list[str]:
     random = Random(seed)
     simulation.set_small_limits(random, monkeypatch, pre_aggregates=pre_aggregates)
     monkeypatch.setattr(topology, "UNCOALESCED_RECORDS", 0)
-    graph = generate_graph(seed, RECORDS)
+    graph = generate_graph(seed, RECORDS, shape=shape)
     outcome = await simulate(graph, random)
     found = differences(outcome.rows, expected_rows(graph), has_older_rows=outcome.has_older_rows)
     if outcome.late_records:
@@ -54,10 +62,19 @@ async def faults(seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: 
     return [*found, str(graph)] if found else []
 
 
-@pytest.mark.parametrize("seed", [*seeds.several(CASES), FORWARDS_SORTED_INPUT, MERGES_WITH_A_JOIN])
+@pytest.mark.parametrize(
+    "seed", [*seeds.several(CASES), FORWARDS_SORTED_INPUT, MERGES_WITH_A_JOIN, MERGES_WITH_ITS_SOURCE]
+)
 async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_path(monkeypatch, in_columns=False)
     found = await faults(seed, monkeypatch)
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("seed", [*seeds.several(max(1, CASES // 2)), AGGREGATES_WINDOWS, SHUFFLES_IN_ONE_TASK])
+async def test_so_do_queries_that_read_a_source_on_several_paths(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    choose_path(monkeypatch, in_columns=False)
+    found = await faults(seed, monkeypatch, shape=DIAMONDS)
     assert not found, "\n".join(found)
 
 

@@ -8,7 +8,6 @@ from harness.sql_log import CommandLog
 from ottla.sql.health.history import EndOffsets, may_have_skipped_versions, outdated_readers
 from ottla.sql.health.timing import (
     BACKDATED_WINDOWS,
-    CYCLIC_TABLE,
     DELAYED_CHANGES,
     DELAYED_EXPIRY,
     EARLY_UNMATCHED,
@@ -54,7 +53,7 @@ WRITER = "CREATE TABLE w WITH (KAFKA_TOPIC='later') AS "
         (WINDOWS.format("TUMBLING (SIZE 1 HOUR)", "EMIT FINAL", ""), [BACKDATED_WINDOWS]),
         (WINDOWS.format("TUMBLING (SIZE 1 HOUR)", "", ""), []),
         (WINDOWS.format("SESSION (1 HOUR)", "", "FOR SYSTEM_TIME AS OF PROCTIME()"), []),
-        (OWN_COUNTS.format(f"({COUNTS})"), [CYCLIC_TABLE]),
+        (OWN_COUNTS.format(f"({COUNTS})"), []),
         (OWN_COUNTS.format("counts"), []),
         (OWN_COUNTS.format("t").replace("k, n FROM t", "k, c.v AS n FROM t"), []),
         ("CREATE TABLE x WITH (TTL='1 HOUR') AS SELECT k, COUNT(*) FROM pairs GROUP BY k;", [DELAYED_EXPIRY]),

@@ -1,11 +1,11 @@
 """Warns of results that depend on when an operator emits its rows, and therefore differ from a batch computation."""
 
-from collections import Counter
 from typing import Final
 
 from ottla.sql.metastore.delays import Delays
 from ottla.sql.metastore.lineage import Lineage, table_lookups
 from ottla.sql.plan import steps
+from ottla.sql.plan.tasks import has_cycle
 
 EARLY_UNMATCHED: Final = (
     "an outer join without GRACE PERIOD emits a row as unmatched at once, even if its match follows. For only the rows "
@@ -18,7 +18,7 @@ BACKDATED_WINDOWS: Final = (
 )
 CYCLIC_TABLE: Final = (
     "a table of this join comes from a join of a table with a subquery of the same table, which takes their changes in "
-    "the order of arrival, so events can meet the wrong rows. Create a table of its own for that subquery"
+    "the order of arrival, so events can meet the wrong rows. RECOMPUTE the table that has that join"
 )
 DELAYED_EXPIRY: Final = (
     "this table has a TTL, and gets rows after newer ones from an outer join, final windows or OVER, so an aggregate "
@@ -44,7 +44,7 @@ def timing_warnings(plan: steps.Plan, lineage: Lineage, delays: Delays) -> list[
         warnings.append(EARLY_UNMATCHED)
     if any(_stores_backdated_windows(step, lineage) for step in tables):
         warnings.append(BACKDATED_WINDOWS)
-    if any(map(_reads_own_repartition, tables)):
+    if any(isinstance(step, steps.Join) and steps.is_table(step) and has_cycle(step) for step in tables):
         warnings.append(CYCLIC_TABLE)
     if any(_delays_events(step) for aggregate in expiring for step in lineage.steps_before(aggregate)):
         warnings.append(DELAYED_EXPIRY)
@@ -67,21 +67,6 @@ def _stores_backdated_windows(step: steps.Step, lineage: Lineage) -> bool:
         return False
     windows = (part.window for part in lineage.steps_before(step) if isinstance(part, steps.Aggregate))
     return step.key.window.kind == "SESSION" or any(window and window.emit_final for window in windows)
-
-
-def _reads_own_repartition(step: steps.Step) -> bool:
-    """Return True if the task of a join reads a topic, and also a repartition topic that it writes from that one."""
-    if not isinstance(step, steps.Join) or step.index is not None:
-        return False
-    repartitions = [part for part in steps.walk(step) if isinstance(part, steps.Repartition)]
-    # Only the outermost ones count, since they include the others.
-    inner = {id(part) for repartition in repartitions for part in steps.walk(repartition.input)}
-    repartitioned = Counter(topic for part in repartitions if id(part) not in inner for topic in _topics_of(part))
-    return any(0 < repartitioned[topic] < count for topic, count in Counter(_topics_of(step)).items())
-
-
-def _topics_of(step: steps.Step) -> list[str]:
-    return [part.relation.topic for part in steps.walk(step) if isinstance(part, steps.Scan)]
 
 
 def _delays_events(step: steps.Step) -> bool:

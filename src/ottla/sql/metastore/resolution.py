@@ -29,6 +29,7 @@ from ottla.sql.parser import statement_ast as nodes
 from ottla.sql.plan.commands import Change, Definition, Query, QueryKind
 from ottla.sql.plan.relation import Relation, RelationKind
 from ottla.sql.plan.steps import JOIN_GRACE, Plan
+from ottla.sql.plan.tasks import has_cycle
 from ottla.sql.planner.queries import Options, plan_query
 from ottla.sql.properties import (
     JOIN_REPARTITION,
@@ -184,7 +185,7 @@ def _resuming_plan(
     That one may store only the columns that it uses. Its joins keep their grace period.
     """
     request = replace(request, properties={JOIN_GRACE: str(running.join_grace_ms), **request.properties})
-    plan = partial(_plan, statement, request, catalog)
+    plan = partial(_plan, statement, request, catalog, running=running)
     for fresh in (plan(stores_all_columns=request.dialect is Dialect.KSQL, ttl_ms=ttl_ms), plan()):
         candidate = planned_like(fresh, running)
         try:
@@ -246,7 +247,9 @@ def _plan(
     *,
     stores_all_columns: bool = False,
     ttl_ms: int | None = None,
+    running: Plan | None = None,
 ) -> Plan:
+    """Return a plan whose tasks form no cycle, unless it must resume from the state of one that has a cycle."""
     options = Options(
         persistent=True,
         dialect=request.dialect,
@@ -260,6 +263,13 @@ def _plan(
         final_tables=catalog.final_tables(),
         combines_rows=catalog.combines_rows,
     )
+    plan = plan_query(statement.query, catalog.find, options)
+    if request.dialect is Dialect.V1 or (running is not None and has_cycle(running.root)):
+        return plan
+    with_delays = catalog.planned(plan, statement.name) if running is None else planned_like(plan, running)
+    if not has_cycle(with_delays.root):
+        return plan
+    options = replace(options, repartitions_joins=True, repartitions_unions=True)
     return plan_query(statement.query, catalog.find, options)
 
 

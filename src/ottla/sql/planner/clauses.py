@@ -40,7 +40,9 @@ class Options(Struct, frozen=True, kw_only=True):
     """Of the table that it produces."""
     late_topic: str | None = None
     repartitions_joins: bool = False
-    """The inputs of joins may have been written with any partitioner."""
+    """The inputs of joins may have been written with any partitioner, or would form a cycle (``plan/tasks``)."""
+    repartitions_unions: bool = False
+    """If one branch of a UNION ALL reaches it through a repartition topic, all do."""
     join_grace_ms: int = JOIN_GRACE_MS
     """How far the inputs of a stream-table join may be out of order."""
     final_tables: Collection[str] = ()

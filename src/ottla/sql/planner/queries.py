@@ -107,6 +107,8 @@ def _source(
             rank_limits=rank_limits(query.where, reference) if len(reference.branches) == 1 else {},
         )
         plans = [_plan(branch, find, inner) for branch in reference.branches]
+        if options.repartitions_unions:
+            plans = subqueries.apart_from_sources(plans)
         return subqueries.subquery_of(plans, reference, query.sources.index(reference) + 1)
     if reference.topic is not None:
         if options.persistent:

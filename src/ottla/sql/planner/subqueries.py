@@ -12,6 +12,7 @@ from ottla.sql.functions.coercion import converted, widened
 from ottla.sql.parser import ast
 from ottla.sql.plan import ir, steps
 from ottla.sql.plan.relation import Column, Format, Relation
+from ottla.sql.plan.tasks import is_in_source_task
 from ottla.sql.planner.scope import Subquery, column_types
 
 
@@ -67,6 +68,21 @@ def sharing_scans(root: steps.Step, query: ast.Select) -> steps.Step:
 
     shared_root: steps.Step = _rewritten(root, share)
     return shared_root
+
+
+def apart_from_sources(branches: Sequence[steps.Plan]) -> list[steps.Plan]:
+    """Return the branches of a UNION ALL whose task reads either only sources or only repartition topics."""
+    if all(is_in_source_task(plan.root) for plan in branches):
+        return list(branches)
+    return [_repartitioned(plan) if is_in_source_task(plan.root) else plan for plan in branches]
+
+
+def _repartitioned(plan: steps.Plan) -> steps.Plan:
+    """The records keep their keys, also those that the branch does not select, and so the order within each key."""
+    key = steps.KeyLayout(columns=(), window=plan.window)
+    step = steps.Repartition(input=plan.root, topic=steps.Internal(name="Union"), key=key)
+    columns = tuple(ir.Column(column.type, index) for index, column in enumerate(plan.columns))
+    return replace(plan, root=steps.Project(input=step, expressions=columns))
 
 
 def _union(plans: Sequence[steps.Plan], branches: Sequence[ast.Select]) -> steps.Plan:

@@ -225,6 +225,7 @@ class Stream(Flow[K, V]):
         for other in others:
             self._check_application(other)
         node, rekeyed = merged(stream.node for stream in (self, *others)), any(other.rekeyed for other in others)
+        node.merges_streams = True
         return Stream(self.topology, node, self.key_serde, self.value_serde, rekeyed=self.rekeyed or rekeyed)
 
     # Aggregations

@@ -6,7 +6,7 @@ from typing import Final
 from msgspec import Struct
 
 from ottla.streams.event_time.reorder import is_cursor_key
-from ottla.streams.topology import Node, Sink, SubTopology, leads_to_windows, walk
+from ottla.streams.topology import Node, Sink, Source, SubTopology, leads_to_windows, walk
 
 RESULT_METADATA_BYTES_MAX: Final = 1024
 """How much of an offset's metadata may describe the task's output topics. Checkpoints need the rest."""
@@ -92,11 +92,20 @@ class Ordering:
         writers = {topic: part for part in self._parts for topic in part.outputs}
         messages = []
         for part in self._parts:
+            unsorted = (topic for topic in part.topics if topic in writers and topic not in self.writers)
+            cyclic = {topic for topic in unsorted if part.number in _ancestors(writers[topic], writers)}
+            merged = sorted(cyclic & _merged_with_their_origin(part))
+            messages += [
+                f"topic {topic} is merged with a stream that it is computed from, so it is read in the order of "
+                "arrival, and results that depend on the order can be wrong. In SQL, RECOMPUTE the result. In an "
+                "application, repartition that stream before the merge"
+                for topic in merged
+            ]
             messages += [
                 f"topic {topic} is on a cycle, so it is read in the order of arrival: a stream-table join behind it "
                 "can give other results for a backlog than for live traffic"
                 for topic in self.joined_inputs(part)
-                if topic in writers and topic not in self.writers and part.number in _ancestors(writers[topic], writers)
+                if topic in cyclic and topic not in merged
             ]
             if untracked := sorted(set(part.outputs) - self.of(part).written):
                 messages.append(
@@ -143,6 +152,25 @@ def _needs_order(part: SubTopology) -> bool:
     # The updates of a count are merged during a backlog, so their order could not help any reader.
     has_state = any(node.writes for node in nodes)
     return not has_state and any(isinstance(node, Sink) and not node.repartition for node in nodes)
+
+
+def _merged_with_their_origin(part: SubTopology) -> set[str]:
+    """Return the repartition topics whose order matters, and that a task merges with an input that feeds them."""
+    topics: set[str] = set()
+    for origin in part.sources:
+        merges = {node for node in walk([origin]) if node.merges_streams}
+        for source in _readers_behind(origin) if merges else ():
+            nodes = list(walk([source]))
+            if not merges.isdisjoint(nodes) and any(_depends_on_order(node) and not node.has_windows for node in nodes):
+                topics.update(source.topics)
+    return topics
+
+
+def _readers_behind(source: Source) -> list[Source]:
+    """Return the sources of the repartition topics that a source's records reach, up to a foreign-key join."""
+    sinks = (node for node in walk([source]) if isinstance(node, Sink) and node.exchange is None)
+    readers = [sink.reader for sink in sinks if sink.reader is not None]
+    return readers + [further for reader in readers for further in _readers_behind(reader)]
 
 
 def _table_topics(part: SubTopology) -> list[str]:

@@ -7,6 +7,7 @@ from collections import defaultdict
 from math import inf
 
 import pytest
+from msgspec.structs import replace
 
 from ottla.client import OffsetAndMetadata, TopicPartition
 from ottla.streams import App, TestDriver, Tumbling
@@ -15,7 +16,7 @@ from ottla.streams.event_time.reorder import NO_TIME
 from ottla.streams.runtime import checkpoints
 from ottla.streams.runtime.watermarks import upstream
 from ottla.streams.runtime.watermarks.activity import Activity
-from ottla.streams.runtime.watermarks.stages import Graph, stages_of
+from ottla.streams.runtime.watermarks.stages import Graph, Stage, stages_of
 from ottla.streams.runtime.watermarks.upstream import Lookup, Upstream
 
 ZONES = "shop-zones-repartition"
@@ -163,6 +164,24 @@ def test_fast_writers_wait_when_too_many_records_do() -> None:
     assert (writers.upstream.slowest, writers.upstream.too_fast) == ({(0, 0)}, {(0, 1), (0, 2)})
 
 
+@pytest.mark.parametrize("has_written", [False, True])
+def test_the_reader_of_an_unsorted_topic_waits_for_the_first_record_of_each_writer(has_written: bool) -> None:
+    parts = hourly_counts().topology.split()
+    stages = (*stages_of("shop", parts), Stage(group="filter", number=0, inputs=("all",), outputs=("trips",)))
+    reader = Upstream(stages[0], Graph(stages), Ordering(parts), {"all": 2, "trips": 2, ZONES: 2})
+    written = checkpoints.encode({}, {"trips:order": 10})
+    committed = {
+        TopicPartition("all", 0): OffsetAndMetadata(5, written),
+        TopicPartition("all", 1): OffsetAndMetadata(5, written if has_written else ""),
+    }
+    lookup = Lookup(began_at=1, known_until={}, committed={"filter": committed}, ends=dict.fromkeys(committed, 9))
+    assert list(reader.observe(lookup).known_until) == [inf if has_written else NO_TIME]
+
+    after_timeout = replace(lookup, began_at=2, abandoned=["filter"])
+    assert list(reader.observe(after_timeout).known_until) == [inf]
+    assert reader.abandoned_backlogs(after_timeout) == (set() if has_written else {"filter"})
+
+
 def test_a_count_is_ordered_only_if_a_later_operation_needs_that() -> None:
     app = App("shop", "127.0.0.1:1")
     counts = app.stream("trips", value=str).group_by(str, key=str, name="zones").count(name="counts")
@@ -190,6 +209,17 @@ def test_a_table_that_is_joined_before_and_after_a_repartition_is_reported() -> 
     app.stream("sales", key=str, value=str).join(people, max).repartition(name="sellers").join(people, max).to("out")
     (warning,) = Ordering(app.topology.split()).warnings()
     assert warning.startswith("topic shop-sellers-repartition is on a cycle")
+
+
+@pytest.mark.parametrize("takes_advice", [False, True])
+def test_a_stream_that_is_merged_with_its_own_result_is_reported(takes_advice: bool) -> None:
+    app = App("shop", "127.0.0.1:1")
+    trips = app.stream("trips", key=str, value=str)
+    latest = trips.group_by(str, key=str, name="zones").reduce(lambda _, new: new, name="latest")
+    latest.to_stream().merge(trips.repartition(name="trips") if takes_advice else trips).to("out")
+    ordering = Ordering(app.topology.split())
+    assert (ZONES in ordering.writers) == takes_advice
+    assert [warning.split()[1] for warning in ordering.warnings()] == ([] if takes_advice else [ZONES])
 
 
 def test_a_topic_of_its_own_before_a_window_is_followed() -> None:
