@@ -48,6 +48,10 @@ class UpstreamTask(NamedTuple):
     partition: int
 
 
+_Metadata = Mapping[UpstreamTask, Mapping[str, int]]
+"""The processor metadata that each task has committed."""
+
+
 class Backlog(NamedTuple):
     """Why a task is behind."""
 
@@ -200,16 +204,16 @@ class Upstream:
         self._begin_round(lookup)
         known_until: dict[float, Mapping[TopicPartition, int]] = {}
         metadata = {task: lookup.processor_metadata(task) for task in self._tasks_of(*self._writers)}
-        order_times = self._order_times(metadata)
+        order_times = self._order_times(metadata, self._inputs)
         # These tasks still have to emit results for input that they have committed.
         unfinished = {task for task, committed in metadata.items() if has_unfinished_emission(committed)}
         oldest_behind: dict[UpstreamTask, Backlog] = {}
         caught_up_at = -inf
-        lagging = self._lagging_writers(order_times, lookup)
+        lagging = self._lagging_writers(metadata, lookup)
         for index in reversed(range(len(self._rounds))):
             current = self._rounds[index]
             behind = self._behind(current, lookup, unfinished)
-            times = {task: time for task, time in order_times.items() if task in behind} | lagging
+            times = lagging | {task: time for task, time in order_times.items() if task in behind}
             # If several rounds give the same time, the newest applies to the most records.
             known_until.setdefault(min(times.values(), default=inf), current.known_until)
             if not times:
@@ -268,11 +272,11 @@ class Upstream:
             topic = next(topic for topic, writers in self._inputs.items() if slowest.stage in writers)
             self.held_back_by = TopicPartition(topic, slowest.partition % self._count(topic))
 
-    def _lagging_writers(self, order_times: Mapping[UpstreamTask, float], lookup: Lookup) -> dict[UpstreamTask, float]:
+    def _lagging_writers(self, metadata: _Metadata, lookup: Lookup) -> dict[UpstreamTask, float]:
         """Return the writers without a backlog that the reader waits for. Only windows lose records by not waiting."""
         topics = self._ordering.windowed_topics.intersection(self._inputs).difference(self._ordering.leads)
-        tasks = [task for topic in topics for task in self._tasks_of(*self._inputs[topic])]
-        times = {task: order_times[task] for task in tasks if task.stage.group not in lookup.abandoned}
+        order_times = self._order_times(metadata, topics)
+        times = {task: time for task, time in order_times.items() if task.stage.group not in lookup.abandoned}
         return self._lagging.observe(times, lookup.began_at, lookup.wall_clock_ms)
 
     def _source_of(self, task: UpstreamTask) -> Backlog:
@@ -312,11 +316,11 @@ class Upstream:
                         behind.setdefault(task, Backlog(partition, stage.group))
         return behind
 
-    def _order_times(self, metadata: Mapping[UpstreamTask, Mapping[str, int]]) -> dict[UpstreamTask, float]:
-        """Return for each writer the lowest order time that it may still write."""
+    def _order_times(self, metadata: _Metadata, topics: Collection[str]) -> dict[UpstreamTask, float]:
+        """Return for each writer the lowest order time that it may still write to some inputs."""
         times: dict[UpstreamTask, float] = {}
-        for topic, writers in self._inputs.items():
-            for task in self._tasks_of(*writers):
+        for topic in topics:
+            for task in self._tasks_of(*self._inputs[topic]):
                 time = metadata[task].get(order_time_key(topic), NO_TIME) - self._ordering.leads.get(topic, 0)
                 times[task] = min(times.get(task, inf), max(time, NO_TIME))
         # The only input of a task needs no watermark if it is in order. Whether it is shows in the first commit of each
