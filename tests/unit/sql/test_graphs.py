@@ -38,12 +38,12 @@ MERGES_WITH_A_JOIN = 88618815
 """Another: one branch of a UNION ALL is a join, whose topics have more partitions than the other branch's."""
 MERGES_WITH_ITS_SOURCE = 332371346003
 """Another: one branch of a UNION ALL repartitions the topic that the other reads."""
-AGGREGATES_WINDOWS = 103
-"""Of ``DIAMONDS``: a stream is joined with a foreign-key join, whose left side is a total of windows."""
-SHUFFLES_IN_ONE_TASK = 631
-"""Of ``DIAMONDS``: only the slowest task of a query writes other partitions than its own."""
-WRITES_BOTH_SIDES = 334014384
-"""Of ``DIAMONDS``: one task writes the stream and the table of a join, and a window follows."""
+FAILED_DIAMONDS = (
+    103,  # A stream is joined with a foreign-key join, whose left side is a total of windows.
+    631,  # Only the slowest task of a query writes other partitions than its own.
+    334014384,  # One task writes the stream and the table of a join, and a window follows.
+    55365842,  # Two joins read different columns of a table that has a key in two partitions.
+)
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
@@ -73,9 +73,7 @@ async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: py
     assert not found, "\n".join(found)
 
 
-@pytest.mark.parametrize(
-    "seed", [*seeds.several(max(1, CASES // 2)), AGGREGATES_WINDOWS, SHUFFLES_IN_ONE_TASK, WRITES_BOTH_SIDES]
-)
+@pytest.mark.parametrize("seed", [*seeds.several(max(1, CASES // 2)), *FAILED_DIAMONDS])
 async def test_so_do_queries_that_read_a_source_on_several_paths(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_path(monkeypatch, in_columns=False)
     found = await faults(seed, monkeypatch, shape=DIAMONDS)

@@ -280,7 +280,7 @@ class _Builder:
 
     def _merges_partitions(self, step: steps.Repartition | steps.Materialize) -> bool:
         """Return True if a step is the first to rely on one task having all changes of a key in a table's topic."""
-        is_first = all(isinstance(part, steps.Scan | steps.Rekey) for part in steps.walk(step.input))
+        is_first = all(_is_scan(part) or isinstance(part, steps.Rekey) for part in steps.walk(step.input))
         return is_first and self._is_unordered(step) and id(step) not in self._versioned
 
     def _merged(self, changes: Stream[Any, Any], step: steps.Step, name: str, *, rows: str | None) -> Stream[Any, Any]:
@@ -580,7 +580,12 @@ def _join_warnings(step: steps.Join, environment: Environment) -> JoinWarnings:
 
 
 def _is_read_directly(table: steps.Step) -> bool:
-    return not any(isinstance(step, steps.Project) for step in steps.walk(table))
+    return not any(isinstance(step, steps.Project) and not _is_scan(step) for step in steps.walk(table))
+
+
+def _is_scan(step: steps.Step) -> bool:
+    """If a query reads a topic several times, a projection selects each reader's columns from the shared scan."""
+    return isinstance(step.input if isinstance(step, steps.Project) else step, steps.Scan)
 
 
 def _has_undated_deletions(table: steps.Step) -> bool:
