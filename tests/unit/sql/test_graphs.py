@@ -43,6 +43,7 @@ FAILED_DIAMONDS = (
     631,  # Only the slowest task of a query writes other partitions than its own.
     334014384,  # One task writes the stream and the table of a join, and a window follows.
     55365842,  # Two joins read different columns of a table that has a key in two partitions.
+    269203923,  # The left side of a foreign-key join is computed from its right side.
 )
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 

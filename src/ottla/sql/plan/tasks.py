@@ -25,7 +25,7 @@ def is_in_source_task(step: steps.Step) -> bool:
 def has_cycle(root: steps.Step) -> bool:
     """Return True if the reader of a repartition topic feeds its writer.
 
-    The subscriptions and responses of a foreign-key join do not count: ``metastore/delays`` plans for them.
+    The two tasks of a foreign-key join count as one: each feeds the other, and ``metastore/delays`` plans for that.
     """
     reaches: dict[_Topic, set[_Topic]] = defaultdict(set)
     writers: dict[_Topic, set[_Topic]] = {}
@@ -48,8 +48,6 @@ def _task_inputs(step: steps.Step) -> set[_Topic]:
     match step:
         case steps.Scan():
             return {step.relation.topic}
-        case steps.Join() if step.foreign_key is not None and not step.versioned:
-            return _task_inputs(step.left)
         case steps.Join() if step.index is not None and steps.is_table_lookup(step):
             return _task_inputs(step.left) | {id(step)}
         case _ if _repartitioned_inputs(step):
