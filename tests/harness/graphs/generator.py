@@ -67,11 +67,20 @@ class Shape(NamedTuple):
     reuse_share: float
     """How often the second input of an operator is a relation that the graph has already."""
     operators: tuple[Operator, ...]
+    requires: Callable[[Operator, Relation], bool] = lambda operator, last_input: True
+    """What at least one operator of each graph must satisfy."""
 
 
 CHAINS = Shape(0.2, 0.4, OPERATORS)
 DIAMONDS = Shape(0.7, 0.9, (*OPERATORS, Operator(joins.union, ("stream", "stream"), 20)))
 """Many of its queries read a source on several paths."""
+DELAYED_TABLES = Shape(
+    0.6,
+    0.4,
+    (*OPERATORS, Operator(joins.join_tables, ("table", "table"), 15)),
+    lambda operator, table: operator.draw is joins.join_as_of and table.delays > 0,
+)
+"""A stream is joined with a table that is computed from delayed rows, so the steps between them sort."""
 
 
 def generate_graph(seed: int, records: int, start_ms: int = START_MS, shape: Shape = CHAINS) -> Graph:
@@ -93,6 +102,7 @@ class _Generator:
         self._grows_while_running = random.random() < 0.5
         self._has_nulls = random.random() < 0.4
         self._delays_max = 0
+        self._has_shape = False
         self._sources: list[Source] = []
         self._relations: list[Relation] = []
         self._queries: list[Query] = []
@@ -102,7 +112,7 @@ class _Generator:
         """The operations of the statement that is being drawn."""
 
     def graph(self, records: int) -> Graph | None:
-        """Return None if there are too many queries, or if the input leaves results waiting."""
+        """Return None if there are too many queries, the graph has another shape, or the input leaves results waiting."""
         random = self._random
         count = random.randint(2, QUERIES_MAX)
         latest = self._source(random.choices(_SOURCE_KINDS, (12, 6, 1))[0])
@@ -111,7 +121,7 @@ class _Generator:
             if latest.subquery is None and (latest not in self._relations or random.random() < 0.1):
                 latest = random.choice(self._relations)
             latest = self._add(self._operation(latest))
-        if len(self._queries) > QUERIES_MAX:
+        if len(self._queries) > QUERIES_MAX or not self._has_shape:
             return None
         return self._with_input(random.randint(records // 2, records))
 
@@ -127,6 +137,7 @@ class _Generator:
         inputs = [
             source if index == position else self._other(kind, source) for index, kind in enumerate(operator.inputs)
         ]
+        self._has_shape |= self._shape.requires(operator, inputs[-1])
         self._operators.append(f"{operator.draw.__name__} of {' and '.join(operator.inputs)}")
         return operator.draw(self._drawing, self._new_name(), *inputs)
 

@@ -14,7 +14,7 @@ import pytest
 
 from harness import seeds
 from harness.event_time import simulation
-from harness.graphs.generator import CHAINS, DIAMONDS, Shape, generate_graph
+from harness.graphs.generator import CHAINS, DELAYED_TABLES, DIAMONDS, Shape, generate_graph
 from harness.graphs.graph import differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.simulated import build_for_inputs, builds, planned, simulate
@@ -44,7 +44,11 @@ FAILED_DIAMONDS = (
     334014384,  # One task writes the stream and the table of a join, and a window follows.
     55365842,  # Two joins read different columns of a table that has a key in two partitions.
     269203923,  # The left side of a foreign-key join is computed from its right side.
+    269203121,  # One side of a join of tables is delayed, and the timestamps of a row of the other go back.
+    269203267,  # Such a row also changes the value that the join compares.
 )
+FAILED_DELAYS = (106, 124, 149)
+"""The timestamps of a row go back, in the side of a join that is not delayed."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
@@ -78,6 +82,13 @@ async def test_each_result_equals_a_batch_computation(seed: int, monkeypatch: py
 async def test_so_do_queries_that_read_a_source_on_several_paths(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_path(monkeypatch, in_columns=False)
     found = await faults(seed, monkeypatch, shape=DIAMONDS)
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("seed", [*seeds.several(max(1, CASES // 5)), *FAILED_DELAYS])
+async def test_so_do_joins_with_delayed_tables(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    choose_path(monkeypatch, in_columns=False)
+    found = await faults(seed, monkeypatch, shape=DELAYED_TABLES)
     assert not found, "\n".join(found)
 
 

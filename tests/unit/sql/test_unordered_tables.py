@@ -18,6 +18,7 @@ from ottla.sql.operators.environment import Environment
 from ottla.sql.operators.topology import build_query
 from ottla.sql.operators.unordered import disorder
 from ottla.sql.operators.unordered.pruning import DISORDER_MS_MAX
+from ottla.streams.batch import Output
 from ottla.streams.local import LocalRun
 from ottla.streams.origins import with_origins
 from ottla.streams.partitioning.inputs import keyed_parts, with_repartitioned
@@ -209,3 +210,68 @@ def test_a_key_that_is_no_longer_in_memory_still_warns(others: Sequence[int], mo
     for key, time in ((b"a", 20), *((b"%d" % time, time) for time in others), (b"a", 19)):
         run.send("s", key, b'{"v": 1}', time)
     assert warnings
+
+
+class DelayedLookup:
+    """A stream is joined with a join of ``t``, whose other side is delayed. A record of ``s`` holds it back."""
+
+    def __init__(self) -> None:
+        delayed = "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ROWTIME) AS v FROM s"
+        totals = f"SELECT k, SUM(v) AS v FROM ({delayed}) GROUP BY k"
+        table = f"SELECT t.k AS k, t.v AS v FROM t LEFT JOIN ({totals}) d ON CAST(t.v AS STRING) = d.k"
+        (query,) = CommandLog(
+            f"""{SOURCES} CREATE STREAM e (k STRING KEY, v INT) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');
+            CREATE STREAM x AS SELECT e.k, c.v AS v FROM e LEFT JOIN ({table}) c ON e.k = c.k;"""
+        ).catalog.queries.values()
+        self.warnings: list[str] = []
+        self.joined: list[int | None] = []
+        topology = Topology("app")
+        build_query(query, topology, Environment(on_warning=lambda _, text: self.warnings.append(text)))
+        self._run = LocalRun(topology, 1, self._collect)
+
+    def send(self, topic: str, key: bytes, value: int, time: int) -> None:
+        self._run.send(topic, key, json.dumps({"v": value}).encode(), time)
+
+    def restart(self) -> None:
+        self._run.run(Task.flush, self._run.tasks)
+        for task in list(self._run.tasks):
+            self._run.start_task(task.topology, task.partition, dict(task.stores), dict(task.processor_metadata))
+
+    def _collect(self, output: Output) -> None:
+        if output.topic == "X":
+            self.joined += [json.loads(value or b"")["V"] for value in output.values]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+@pytest.mark.parametrize("value", [1, 2], ids=["same group", "other group"])
+def test_the_sorted_changes_of_a_row_keep_their_order(value: int, restarts: bool) -> None:
+    lookup = DelayedLookup()
+    lookup.send("s", b"z", 0, 5)
+    lookup.send("t", b"a", 1, 30)
+    if restarts:
+        lookup.restart()
+    lookup.send("t", b"a", value, 20)
+    lookup.send("t", b"a", 3, 10)
+    lookup.send("e", b"a", 0, 100)
+    lookup.send("s", b"z", 0, 200)
+    assert lookup.joined == [3]
+
+
+@pytest.mark.parametrize("restarts", [False, True])
+def test_a_row_from_the_future_does_not_postpone_the_sorted_changes_of_other_rows(restarts: bool) -> None:
+    lookup = DelayedLookup()
+    lookup.send("t", b"a", 1, 10)
+    lookup.send("t", b"b", 9, 3_600_000)
+    if restarts:
+        lookup.restart()
+    lookup.send("t", b"a", 2, 20)
+    for time in (15, 25):
+        lookup.send("e", b"a", 0, time)
+    assert lookup.joined == [1, 2]
+
+
+def test_sorted_changes_warn_if_they_meet_a_newer_row_with_their_value() -> None:
+    lookup = DelayedLookup()
+    lookup.send("t", b"b", 1, 30)
+    lookup.send("t", b"a", 1, 20)
+    assert any("after newer rows with their key" in warning for warning in lookup.warnings)

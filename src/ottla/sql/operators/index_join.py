@@ -35,7 +35,7 @@ from ottla.sql.plan import ir, steps
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import Flow, add_history, key_value_store, repartitioned
-from ottla.streams.event_time.sorting import Sort, SortBuffer, unsorted
+from ottla.streams.event_time.sorting import Sort, SortBuffer, unsorted, with_row_ids
 from ottla.streams.joins.kind import LEFT, RIGHT, other_side
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.regroup import change_serde, regroup
@@ -138,6 +138,8 @@ def join_tables(
         [_changes(step, side, _regrouped(step, side, table, on_error), topology, sort) for side, table in sides]
     )
     node = changes.then("join", partial(TableJoin, step), writes=[store])
+    if step.result_buffer is not None:
+        node = with_row_ids(node, lambda _, version: version[0])  # The versions of other values come from other tasks.
     versions: Stream[Any, Any] = Stream(topology, node, key, INTERNAL)
     if step.index.repartitions:
         versions = versions.repartition(name=f"{step.name}-pairs")

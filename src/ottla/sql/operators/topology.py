@@ -36,7 +36,7 @@ from ottla.streams.batch import Batch
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import add_history, key_value_store
 from ottla.streams.dsl.stream_joins import JoinWindow, add_stream_join, add_table_lookup
-from ottla.streams.event_time.sorting import Kind, Sort, SortBuffer, unsorted
+from ottla.streams.event_time.sorting import Kind, Sort, SortBuffer, unsorted, with_row_ids
 from ottla.streams.joins.kind import JoinKind
 from ottla.streams.operators.coalesce import Coalesce
 from ottla.streams.operators.context import Context
@@ -414,7 +414,7 @@ class _Builder:
         assert step.repartition is not None
         select: Any = row_of(flow.chain, self._on_error)
         grouped = analytics.regrouped(
-            flow.records,
+            _sortable(flow.records, step),
             lambda key, row: select(key, row) or (None, None),
             internal_key(step.key),
             step.repartition.name,
@@ -489,6 +489,7 @@ class _Builder:
 
     def _join_tables(self, step: steps.Join, first: Table[Any, Any], second: Table[Any, Any]) -> Table[Any, Any]:
         if step.index is not None or step.versioned:
+            first, second = _sortable(first, step), _sortable(second, step)
             sort = self._order(step)
             sort_results = self._sort(step.result_buffer)
             return index_join.join_tables(step, first, second, self._on_error, sort=sort, sort_results=sort_results)
@@ -534,7 +535,7 @@ class _Builder:
             case steps.Rank(ties=steps.Ties() as kept):
                 if isinstance(flow.records, Table):
                     rows = ties.rank_table(
-                        flow.records, row_of(flow.chain, on_error), step, on_error, self._order(step)
+                        _sortable(flow.records, step), row_of(flow.chain, on_error), step, on_error, self._order(step)
                     )
                 else:
                     rows = ties.rank_stream(self.stream(flow), step, on_error, self._order(step))
@@ -543,11 +544,19 @@ class _Builder:
             case steps.Rank():
                 if isinstance(flow.records, Table):
                     rows = analytics.rank_table(
-                        flow.records, row_of(flow.chain, on_error), step, on_error, self._order(step)
+                        _sortable(flow.records, step), row_of(flow.chain, on_error), step, on_error, self._order(step)
                     )
                 else:
                     rows = analytics.rank_stream(self.stream(flow), step, on_error, self._order(step))
                 return _rows(rows, flow.width + 1)  # With the rank.
+
+
+def _sortable(table: Table[Any, Any], step: _Ordered) -> Table[Any, Any]:
+    """Return an input of a step that regroups it, in a form that the step's buffer can sort."""
+    if step.buffer is None:
+        return table
+    node = with_row_ids(table.node, lambda key, _: table.key_serde.serialize(key))
+    return Table(table.topology, node, table.store, view=table.view, serdes=(table.key_serde, table.value_serde))
 
 
 def _rows(records: Stream[Any, Any] | Table[Any, Any], width: int, key: steps.KeyLayout | None = None) -> _Flow:

@@ -4,25 +4,27 @@ It is for operators that cannot take a record out of order, behind operators tha
 held by those, and has a hold of its own. Several streams can share one, so that a join gets both of its sides in order.
 
     time | sequence number   ->   the input's number, the key, the value, the timestamp and the headers
-    0xff | input | key       ->   of a table's changes: the time and number of the last waiting change of that row
+    0xff | input | row       ->   of a table's changes: the time and number of the last waiting change of that row
 
 The keys and values are a storage format.
 """
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from itertools import accumulate, groupby, islice, repeat
+from itertools import groupby, islice, repeat
 from math import inf
 from operator import attrgetter
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 import msgspec
 from msgspec import Struct
+from msgspec.structs import replace
 
 from ottla.formats.serdes import BYTES, Serde
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.result_budget import DueResults
+from ottla.streams.operators.stateless import transform
 from ottla.streams.stores import StoreSpec
 from ottla.streams.stores.sequences import resume_sequence
 from ottla.streams.stores.spec import event_time_key
@@ -30,13 +32,14 @@ from ottla.streams.topology import Node, Topology
 
 _NUMBER_BYTES: Final = 8
 _ROWS: Final = b"\xff"
+_ROW_HEADER: Final = "__ottla.row"
 
 Kind = Literal["events", "rows", "changes"]
 """What the records of an input are.
 
-``events`` keep their timestamps. The other two are changes of tables, whose order for each row must survive. ``rows``
-have the keys of these rows, and any timestamps. ``changes`` have any keys, and come from a buffer for ``rows``, which
-raises the timestamps that would go back.
+``events`` are sorted by their timestamps alone. The other two are changes of tables, and each waits for the previous
+change of its row, even if that is newer. ``rows`` have the keys of their rows. ``changes`` are regrouped, and
+``with_row_ids`` has marked which of those with one key belong to the same row.
 """
 Sort = Callable[[Node, Serde, Serde, Kind], Node]
 """``SortBuffer.add``, or ``unsorted``."""
@@ -44,6 +47,21 @@ Sort = Callable[[Node, Serde, Serde, Kind], Node]
 
 def unsorted(records: Node, _key: Serde, _value: Serde, _kind: Kind) -> Node:
     return records
+
+
+def with_row_ids(changes: Node, id_of: Callable[[Any, Any], bytes | None]) -> Node:
+    """Return the node that puts ``id_of(key, value)`` in a header of each change. A buffer removes it again."""
+
+    def add_ids(_: Context, batch: Batch) -> Batch:
+        records = zip(batch.keys, batch.values, batch.headers or repeat(()), strict=False)
+        return replace(batch, headers=[(*headers, (_ROW_HEADER, id_of(key, value))) for key, value, headers in records])
+
+    return changes.then("identify rows", transform(add_ids))
+
+
+def _forward_without_row_ids(forward: Forward, batch: Batch) -> None:
+    headers = [tuple(header for header in each if header[0] != _ROW_HEADER) for each in batch.headers or ()]
+    forward(replace(batch, headers=headers if any(headers) else None))
 
 
 class _Input(Struct, frozen=True):
@@ -100,7 +118,6 @@ class _Waiting(DueResults):
         self._event_time_key = event_time_key(name)
         self._newest_key = f"{name}:newest-record"
         self._sequence_key = f"{name}:sequence"
-        self._forwarded_key = f"{name}:forwarded"
         self._first = next((key for key, _, _ in self._store.scan(b"", _ROWS)), None)
         """The lowest key. A scan that began earlier would have to skip the deleted ones."""
         stored = (int.from_bytes(key[_NUMBER_BYTES:]) for key, _, _ in self._store.scan(b"", _ROWS))
@@ -159,18 +176,16 @@ class _Waiting(DueResults):
         return len(due)
 
     def _row_of(self, entry: _Entry) -> bytes | None:
-        if entry.key is None or self._inputs[entry.input].kind != "rows":
-            return None
-        return _ROWS + bytes([entry.input]) + entry.key
+        kind = self._inputs[entry.input].kind
+        row = entry.key if kind == "rows" else None
+        if kind == "changes" and _ROW_HEADER in (headers := dict(entry.headers)):
+            row = msgspec.msgpack.encode((entry.key, headers[_ROW_HEADER]))
+        return None if row is None else _ROWS + bytes([entry.input]) + row
 
     def _batch_of(self, entries: list[_Entry], source: _Input) -> Batch:
         keys = [None if entry.key is None else source.key.deserialize(entry.key) for entry in entries]
         values = [None if entry.value is None else source.value.deserialize(entry.value) for entry in entries]
         timestamps = [entry.timestamp for entry in entries]
-        if source.kind != "events":
-            forwarded = self._processor_metadata.get(self._forwarded_key, 0)
-            timestamps = list(accumulate(timestamps, max, initial=forwarded))[1:]
-            self._processor_metadata[self._forwarded_key] = timestamps[-1]
         headers = [entry.headers for entry in entries]
         return Batch(keys, values, timestamps, headers if any(headers) else None)
 
@@ -182,6 +197,8 @@ class _Sort(Operator):
         if buffer not in context.shared:
             context.shared[buffer] = _Waiting(buffer, context)
         self._waiting: _Waiting = context.shared[buffer]
+        if buffer.inputs[number].kind == "changes":
+            forward = partial(_forward_without_row_ids, forward)
         self._waiting.forwards[number] = forward
         self._number = number
         self._input = buffer.inputs[number]

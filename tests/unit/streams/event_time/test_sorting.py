@@ -66,7 +66,7 @@ def test_the_changes_of_a_row_keep_their_order_if_their_timestamps_go_back() -> 
     sorter.process([("a", 30), ("b", 20), ("a", 10)])
     assert sorter.release(30) == [("b", 20)]
     assert sorter.process([("a", 5)]) == []
-    assert sorter.release(float("inf")) == [("a", 30)] * 3
+    assert sorter.release(float("inf")) == [("a", 30), ("a", 10), ("a", 5)]
     assert list(sorter.task.stores["buffer"].scan(b"")) == []
 
 
