@@ -2,6 +2,7 @@
 
 Covers: sql/execution, sql/metastore/lineage, streams/event_time, streams/runtime/watermarks.
 `OTTLA_GRAPH_CASES` sets the number of generated graphs, and `OTTLA_GRAPH_BROKERS` that of the brokers.
+`OTTLA_GRAPH_SHAPE` is one of `harness.graphs.generator.SHAPES`.
 """
 
 from __future__ import annotations
@@ -33,6 +34,7 @@ pytestmark = pytest.mark.timeout(300)
 
 CASES = int(os.environ.get("OTTLA_GRAPH_CASES", "10"))
 BROKERS = int(os.environ.get("OTTLA_GRAPH_BROKERS", "1"))
+SHAPE = os.environ.get("OTTLA_GRAPH_SHAPE", "chains")
 CONCURRENT_CASES = 16
 
 
@@ -131,7 +133,7 @@ def test_generated_graphs_give_the_results_of_duckdb(server: Server, nodes: list
     failures = []
     with SyncAdmin(server.bootstrap) as admin, ThreadPoolExecutor(CONCURRENT_CASES) as pool:
         shared = SharedServer(server, admin, nodes if BROKERS > 1 else [])
-        for case in as_completed([pool.submit(run_case, shared, seed) for seed in seeds.several(CASES)]):
+        for case in as_completed([pool.submit(run_case, shared, seed, SHAPE) for seed in seeds.several(CASES)]):
             if failure := case.result():
                 print(failure, flush=True)
                 failures.append(failure.partition("\n")[0])

@@ -81,6 +81,7 @@ DELAYED_TABLES = Shape(
     lambda operator, table: operator.draw is joins.join_as_of and table.delays > 0,
 )
 """A stream is joined with a table that is computed from delayed rows, so the steps between them sort."""
+SHAPES = {"chains": CHAINS, "diamonds": DIAMONDS, "delayed-tables": DELAYED_TABLES}
 
 
 def generate_graph(seed: int, records: int, start_ms: int = START_MS, shape: Shape = CHAINS) -> Graph:
@@ -112,7 +113,7 @@ class _Generator:
         """The operations of the statement that is being drawn."""
 
     def graph(self, records: int) -> Graph | None:
-        """Return None if there are too many queries, the graph has another shape, or the input leaves results waiting."""
+        """Return None if it has too many queries or another shape, or if the input leaves results waiting."""
         random = self._random
         count = random.randint(2, QUERIES_MAX)
         latest = self._source(random.choices(_SOURCE_KINDS, (12, 6, 1))[0])

@@ -17,7 +17,7 @@ import confluent_kafka
 
 from harness.clusters import Cluster
 from harness.event_time.brokers import read_all, recent_hour_ms
-from harness.graphs.generator import generate_graph
+from harness.graphs.generator import SHAPES, generate_graph
 from harness.graphs.graph import OLDER_ROWS, Graph, Query, Record, Row, differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.schedule import Control, Run, Step, Write, draw_schedule
@@ -47,11 +47,11 @@ INEXACT_WARNINGS = (
 """With these, CREATE says that a result can differ from the batch result. No other warning excuses that."""
 
 
-def run_case(shared: SharedServer, seed: int) -> str | None:
+def run_case(shared: SharedServer, seed: int, shape: str) -> str | None:
     """Run the graph of a seed. Return a report if it fails."""
     random = Random(seed)
     # Only a larger backlog is aggregated in advance, and has its updates merged.
-    graph = generate_graph(seed, LARGE_RECORDS if seed % 8 == 1 else RECORDS, recent_hour_ms())
+    graph = generate_graph(seed, LARGE_RECORDS if seed % 8 == 1 else RECORDS, recent_hour_ms(), SHAPES[shape])
     kills = seed % (CASES_PER_KILL_WITH_BROKERS if shared.brokers else CASES_PER_KILL) == 3
     schedule = draw_schedule(random, graph, kills=kills)
     try:
