@@ -35,6 +35,8 @@ pytestmark = pytest.mark.timeout(300)
 CASES = int(os.environ.get("OTTLA_GRAPH_CASES", "10"))
 BROKERS = int(os.environ.get("OTTLA_GRAPH_BROKERS", "1"))
 SHAPE = os.environ.get("OTTLA_GRAPH_SHAPE", "chains")
+WARNED_SHARE = 0.65 if SHAPE == "delayed-tables" else 0.2
+"""Of how many graphs CREATE may warn. Most of its warnings are about joins with delayed tables."""
 CONCURRENT_CASES = 16
 
 
@@ -139,7 +141,7 @@ def test_generated_graphs_give_the_results_of_duckdb(server: Server, nodes: list
                 failures.append(failure.partition("\n")[0])
     print(f"{CASES} graphs, {len(failures)} failed:", dict(sorted(shared.counts.items())))
     assert not failures, "the output has the graphs; OTTLA_SEED=SEED OTTLA_GRAPH_CASES=1 repeats one"
-    assert shared.counts[WARNED] <= 5 + CASES // 5, "CREATE warns of results that used to be exact"
+    assert shared.counts[WARNED] <= 5 + CASES * WARNED_SHARE, "CREATE warns of results that used to be exact"
 
 
 def test_a_query_without_state_by_key_soon_reads_an_added_partition(server: Server) -> None:

@@ -33,6 +33,9 @@ SOURCES = """
     CREATE TABLE u (k STRING PRIMARY KEY, v BIGINT) WITH (KAFKA_TOPIC='u', VALUE_FORMAT='JSON');"""
 DAYS = "SELECT k, COUNT(*) AS n FROM s WINDOW TUMBLING (SIZE 1 DAY) GROUP BY k"
 PLACES = "SELECT *, ROW_NUMBER() OVER (PARTITION BY k ORDER BY v) AS place FROM s"
+DELAYED_ROWS = "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ROWTIME) AS v FROM s"
+DELAYED_TOTALS = f"SELECT k, SUM(v) AS v FROM ({DELAYED_ROWS}) GROUP BY k"
+DELAYED_JOIN = f"SELECT t.k AS k, t.v AS v FROM t LEFT JOIN ({DELAYED_TOTALS}) d ON CAST(t.v AS STRING) = d.k"
 KEYS = (b"a", b"b")
 TIMES = range(12)
 
@@ -215,13 +218,10 @@ def test_a_key_that_is_no_longer_in_memory_still_warns(others: Sequence[int], mo
 class DelayedLookup:
     """A stream is joined with a join of ``t``, whose other side is delayed. A record of ``s`` holds it back."""
 
-    def __init__(self) -> None:
-        delayed = "SELECT k, SUM(v) OVER (PARTITION BY k ORDER BY ROWTIME) AS v FROM s"
-        totals = f"SELECT k, SUM(v) AS v FROM ({delayed}) GROUP BY k"
-        table = f"SELECT t.k AS k, t.v AS v FROM t LEFT JOIN ({totals}) d ON CAST(t.v AS STRING) = d.k"
+    def __init__(self, table: str = DELAYED_JOIN, column: str = "k") -> None:
         (query,) = CommandLog(
             f"""{SOURCES} CREATE STREAM e (k STRING KEY, v INT) WITH (KAFKA_TOPIC='e', VALUE_FORMAT='JSON');
-            CREATE STREAM x AS SELECT e.k, c.v AS v FROM e LEFT JOIN ({table}) c ON e.k = c.k;"""
+            CREATE STREAM x AS SELECT e.k, c.v AS v FROM e LEFT JOIN ({table}) c ON e.k = c.{column};"""
         ).catalog.queries.values()
         self.warnings: list[str] = []
         self.joined: list[int | None] = []
@@ -275,3 +275,23 @@ def test_sorted_changes_warn_if_they_meet_a_newer_row_with_their_value() -> None
     lookup.send("t", b"b", 1, 30)
     lookup.send("t", b"a", 1, 20)
     assert any("after newer rows with their key" in warning for warning in lookup.warnings)
+
+
+@pytest.mark.parametrize(
+    "select",
+    [
+        "SELECT g, MAX(v) AS v FROM {} GROUP BY g",
+        "SELECT g, n, v FROM (SELECT *, ROW_NUMBER() OVER (PARTITION BY g ORDER BY v DESC) AS n FROM {}) WHERE n = 1",
+        "SELECT g, k, v FROM (SELECT *, RANK() OVER (PARTITION BY g ORDER BY v DESC) AS n FROM {}) WHERE n = 1",
+    ],
+    ids=["aggregation", "top-N", "top-N with ties"],
+)
+def test_a_sorted_group_takes_back_a_row_whose_next_change_is_older(select: str) -> None:
+    rows = f"(SELECT t.k AS k, 'all' AS g, t.v AS v FROM t LEFT JOIN ({DELAYED_TOTALS}) d ON t.k = d.k)"
+    lookup = DelayedLookup(select.format(rows), "g")
+    lookup.send("s", b"z", 0, 5)
+    for value, time in ((3, 30), (2, 20), (1, 10)):
+        lookup.send("t", b"a", value, time)
+    lookup.send("e", b"all", 0, 100)
+    lookup.send("s", b"z", 0, 200)
+    assert lookup.joined == [1]

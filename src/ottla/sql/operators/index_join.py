@@ -139,7 +139,7 @@ def join_tables(
     )
     node = changes.then("join", partial(TableJoin, step), writes=[store])
     if step.result_buffer is not None:
-        node = with_row_ids(node, lambda _, version: version[0])  # The versions of other values come from other tasks.
+        node = with_row_ids(node, lambda _, version: version[0])  # A pair's changes are in order only for one value.
     versions: Stream[Any, Any] = Stream(topology, node, key, INTERNAL)
     if step.index.repartitions:
         versions = versions.repartition(name=f"{step.name}-pairs")

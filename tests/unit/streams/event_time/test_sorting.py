@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from functools import partial
 
+import pytest
+
 from ottla.formats.serdes import STRING
 from ottla.streams.batch import Input
-from ottla.streams.event_time.sorting import Kind, SortBuffer
+from ottla.streams.event_time.sorting import Kind, SortBuffer, with_row_ids
 from ottla.streams.operators.sinks import TopicWriter
 from ottla.streams.stores import MemoryBackend, Store
 from ottla.streams.task import Task
@@ -36,14 +38,19 @@ class Sorter:
         return self._results()
 
     def _results(self) -> Records:
-        rows = (row for output in self.task.process() for row in zip(output.keys, output.timestamps, strict=True))
+        outputs = self.task.process()
+        assert not any(any(output.headers or ()) for output in outputs)
+        rows = (row for output in outputs for row in zip(output.keys, output.timestamps, strict=True))
         return [((key or b"").decode(), time) for key, time in rows]
 
     def _start(self, processor_metadata: dict[str, int], *, sorts: bool) -> Task:
         topology = Topology("app")
         topology.sources.append(Source(topics=("in",), key=STRING, value=STRING))
         buffer = SortBuffer("buffer", topology, sorts=sorts)
-        node = buffer.add(topology.sources[0], STRING, STRING, self._kind)
+        records = topology.sources[0]
+        if self._kind == "changes":
+            records = with_row_ids(records, lambda key, _: key.encode())
+        node = buffer.add(records, STRING, STRING, self._kind)
         node.children.append(Sink(topic="out", build=partial(TopicWriter, "out", STRING, STRING)))
         stores = {"buffer": Store(buffer.store, self._backend)}
         task = Task(topology.split()[0], 0, stores, processor_metadata=processor_metadata)
@@ -61,8 +68,9 @@ def test_events_wait_from_the_time_of_a_hold_and_keep_their_order_at_equal_times
     assert sorter.release(float("inf")) == [("b", 20), ("c", 30)]
 
 
-def test_the_changes_of_a_row_keep_their_order_if_their_timestamps_go_back() -> None:
-    sorter = Sorter("rows")
+@pytest.mark.parametrize("kind", ["rows", "changes"])
+def test_the_changes_of_a_row_keep_their_order_if_their_timestamps_go_back(kind: Kind) -> None:
+    sorter = Sorter(kind)
     sorter.process([("a", 30), ("b", 20), ("a", 10)])
     assert sorter.release(30) == [("b", 20)]
     assert sorter.process([("a", 5)]) == []
