@@ -35,7 +35,7 @@ pytestmark = pytest.mark.timeout(300)
 CASES = int(os.environ.get("OTTLA_GRAPH_CASES", "10"))
 BROKERS = int(os.environ.get("OTTLA_GRAPH_BROKERS", "1"))
 SHAPE = os.environ.get("OTTLA_GRAPH_SHAPE", "chains")
-WARNED_SHARE = 0.65 if SHAPE == "delayed-tables" else 0.2
+WARNED_SHARE = 0.7 if SHAPE == "delayed-tables" else 0.2
 """Of how many graphs CREATE may warn. Most of its warnings are about joins with delayed tables."""
 CONCURRENT_CASES = 16
 
@@ -249,6 +249,27 @@ def test_the_history_of_a_terminated_query_is_read_by_time_unless_it_lacks_versi
     assert "is terminated" in entity["warnings"][0]["message"]
     create(server, f"CREATE STREAM numbered_taps AS {join.format(f'({count})')};")
     wait_until(lambda: is_numbered("numbered_taps"), seconds=SECONDS, what="the joined taps", pause=0.3)
+
+
+def test_a_join_warns_of_the_disorder_that_only_a_terminated_query_has_seen(server: Server) -> None:
+    server.run(
+        "CREATE STREAM bids (k STRING KEY, id INT) WITH (KAFKA_TOPIC='bids', VALUE_FORMAT='JSON', PARTITIONS=1);"
+    )
+    newer = Event(topic="bids", partition=0, id=1, owner="tea", zone="", time=recent_hour_ms() + 10, written_at=0)
+    write(server, [newer, replace(newer, id=2, time=newer.time - 5)], {"bids": "murmur2"})
+    last = "SELECT k, LATEST_BY_OFFSET(id) AS id FROM bids GROUP BY k"
+    wait_drained(server, create(server, f"CREATE TABLE last_bids AS {last};"))
+    server.run(f"TERMINATE {server.query('last_bids')['id']};")
+
+    join = "SELECT b.k, l.id FROM bids b JOIN {} l ON b.k = l.k"
+    (entity,) = server.run(f"CREATE STREAM old_bids AS {join.format('last_bids')};")
+    assert "a terminated query has computed a table of this join" in str(entity["warnings"])
+    create(server, f"CREATE STREAM checked_bids AS {join.format(f'({last})')};")
+
+    def has_warned() -> bool:
+        return "after newer rows with their key" in str(server.query("checked_bids")["warnings"])
+
+    wait_until(has_warned, seconds=SECONDS, what="the warning of the subquery", pause=0.2)
 
 
 def test_estimates_cut_lists_and_expiring_results_are_announced_unless_the_advice_is_taken(server: Server) -> None:

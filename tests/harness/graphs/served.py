@@ -135,6 +135,8 @@ class Case:
         """The results that CREATE has warned of, and those behind them."""
         self._incomplete: set[str] = set()
         """The same for the warning that advises RECOMPUTE."""
+        self._may_have_older_rows = False
+        """CREATE says so in place of a terminated query."""
         self._declared: list[Query] = []
         self._is_recomputing = False
 
@@ -193,6 +195,7 @@ class Case:
             self._running = [query["id"] for query in self._queries()]
         elif self._ids[step.query] not in self._running:
             self._running.append(self._ids[step.query])
+        self._may_have_older_rows |= OLDER_ROWS in str(entity["warnings"])
         started = self._graph.with_dependants({query.result}) if self._is_recomputing else {query.result}
         warned = started & {other.result for other in self._graph.queries if other.needs_order}
         for results, texts in ((self._inexact, INEXACT_WARNINGS), (self._incomplete, [RECOMPUTE_ADVICE])):
@@ -285,7 +288,7 @@ class Case:
             self._wait_for_rest()
             rows = {result: self._rows(result) for result in self._checked()}
             has_older_rows = any(OLDER_ROWS in str(query["warnings"]) for query in self._queries())
-            wrong = differences(rows, self._expected, has_older_rows=has_older_rows)
+            wrong = differences(rows, self._expected, has_older_rows=has_older_rows or self._may_have_older_rows)
             if not wrong:
                 break
             if time.monotonic() > deadline:

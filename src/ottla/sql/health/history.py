@@ -6,7 +6,7 @@ from typing import Final
 from ottla.client import Admin, KafkaError
 from ottla.sql.health.timing import timing_warnings
 from ottla.sql.metastore.catalog import Catalog
-from ottla.sql.metastore.delays import Delays
+from ottla.sql.metastore.delays import Completeness, Delays
 from ottla.sql.metastore.lineage import Lineage, table_lookups
 from ottla.sql.operators.partials import UNCOALESCED_RECORDS
 from ottla.sql.plan import steps
@@ -30,6 +30,10 @@ TERMINATED_TABLE: Final = (
     "a table of this join lacks versions of its rows, and the query that has computed it is terminated, so old events "
     "can meet the wrong rows. Compute the table in a subquery of the join"
 )
+UNKNOWN_ORDER: Final = (
+    "a terminated query has computed a table of this join. If rows reached it after newer rows with their key, old "
+    "events can meet the wrong rows. Compute the table in a subquery of the join, which warns only of actual disorder"
+)
 OUTDATED_READER: Final = (
     "{name} was planned before this query wrote one of its sources, so it can take this query's rows in the wrong "
     "order. RECOMPUTE it"
@@ -48,9 +52,10 @@ async def history_warnings(
     warnings += [OUTDATED_READER.format(name=name) for name in outdated_readers(started, catalog, visible_ids)]
     tables = [join.right for query in replaying for join in table_lookups(query.plan) if not join.current]
     topics = {topic for table in tables for topic in lineage.topics_before(table)}
-    incomplete = {topic for topic in topics if not catalog.past_results.get(topic, True)}
-    if incomplete and _has_records(await _end_offsets(incomplete, admin)):
-        warnings.append(TERMINATED_TABLE)
+    for completeness, warning in ((Completeness.INCOMPLETE, TERMINATED_TABLE), (Completeness.UNKNOWN, UNKNOWN_ORDER)):
+        past = {topic for topic in topics if catalog.past_results.get(topic) is completeness}
+        if past and _has_records(await _end_offsets(past, admin)):
+            warnings.append(warning)
     merged = []
     for writer in lineage.looked_up_by(*replaying).values():
         if writer in started:  # It is recomputed together with the join, and keeps every update from the beginning.

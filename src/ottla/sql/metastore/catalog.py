@@ -5,7 +5,7 @@ from msgspec.structs import replace
 
 from ottla.formats.types.model import DataType
 from ottla.sql.errors import SqlError, quoting
-from ottla.sql.metastore.delays import Delays
+from ottla.sql.metastore.delays import Completeness, Delays
 from ottla.sql.metastore.lineage import Lineage
 from ottla.sql.plan.commands import Change, Definition, Query, Recomputation
 from ottla.sql.plan.relation import Relation
@@ -36,7 +36,7 @@ class Catalog:
         """Each topic that a terminated query has read, with the topic that it has written."""
         self.combined_topics: set[str] = set()
         """The topics of the tables for which ``combines_rows`` holds. Only DELETE TOPIC ends that."""
-        self.past_results: dict[str, bool] = {}
+        self.past_results: dict[str, Completeness] = {}
         """The topics that may still have such results, each with whether it has all versions of their rows."""
         self.paused: set[str] = set()
         """The ids of the queries that are paused."""
@@ -229,8 +229,8 @@ class Catalog:
             self.terminated.append(query.application)
             self.past_flows |= query.flows
             if query.sink is not None:
-                is_complete = self.past_results.get(query.sink.topic, True)
-                self.past_results[query.sink.topic] = is_complete and self.delays().has_all_versions(query.plan)
+                earlier = self.past_results.get(query.sink.topic, Completeness.COMPLETE)
+                self.past_results[query.sink.topic] = min(earlier, self.delays().completeness(query.plan))
         if (cancelled := self.recomputation_of(query_id)) is not None:
             del self.recomputations[cancelled.id]
         self.properties.pop(query_id, None)

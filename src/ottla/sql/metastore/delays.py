@@ -6,6 +6,7 @@ of their rows, and those that compute the table of a stream-table join, which ne
 """
 
 from collections.abc import Callable, Iterable, Iterator, Mapping
+from enum import IntEnum
 from typing import Any, Final, Literal
 
 from msgspec.structs import replace
@@ -24,10 +25,19 @@ _CHOICES: Final = ("buffer", "result_buffer", "by_time", "versioned")
 """The fields of steps that this module sets."""
 
 
+class Completeness(IntEnum):
+    """Whether the topic of a result has all versions of its rows."""
+
+    INCOMPLETE = 0
+    UNKNOWN = 1
+    """It has them if the input was in order. Only the query's consumer group has recorded that."""
+    COMPLETE = 2
+
+
 class Delays:
     """``past_results`` has the topics of terminated queries, each with whether it has all versions of its rows."""
 
-    def __init__(self, queries: Iterable[Query], past_results: Mapping[str, bool]) -> None:
+    def __init__(self, queries: Iterable[Query], past_results: Mapping[str, Completeness]) -> None:
         self._lineage = Lineage(queries)
         self._past_results = past_results
 
@@ -63,12 +73,17 @@ class Delays:
         writers = (writer for topic in topics for writer in self._lineage.writers_of(topic))
         return [writer for writer in writers if not losing.isdisjoint(map(id, steps.walk(writer.plan.root)))]
 
-    def has_all_versions(self, plan: steps.Plan) -> bool:
-        """Return True if a query has written every version of its rows, even if no stream was joined with them."""
+    def completeness(self, plan: steps.Plan) -> Completeness:
+        """Return whether a query has written every version of its rows, even if no stream was joined with them."""
+        if not plan.is_table:
+            return Completeness.COMPLETE
         chain = (plan, *(query.plan for query in self._lineage.upstream_of(plan)))
-        is_optional = any(each.merges_updates or each.sorts_on_demand for each in chain)
-        has_sources = all(self._past_results.get(topic, True) for topic in self._lineage.topics_before(plan.root))
-        return not plan.is_table or (has_sources and not is_optional and not self.lacks_versions(plan.root))
+        if any(each.merges_updates or each.sorts_on_demand for each in chain) or self.lacks_versions(plan.root):
+            return Completeness.INCOMPLETE
+        before = self._before(plan.root, _table_inputs)
+        needs_order = any(isinstance(step, steps.Aggregate | steps.Join | steps.Rank) for step in before)
+        own = Completeness.UNKNOWN if needs_order else Completeness.COMPLETE
+        return min(own, *(self._past_results.get(topic, own) for topic in self._lineage.topics_before(plan.root)))
 
     def _planned(self, step: steps.Step, versions: _Versions) -> steps.Step:
         if isinstance(step, steps.Join):

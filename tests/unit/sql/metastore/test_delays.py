@@ -6,6 +6,7 @@ import pytest
 
 from harness.sql_log import CommandLog
 from ottla.sql.health.history import lacks_versions
+from ottla.sql.metastore.delays import Completeness
 from ottla.sql.plan import steps
 
 SOURCES = """
@@ -83,5 +84,10 @@ def test_a_joined_table_lacks_versions_until_it_is_recomputed(table: str) -> Non
 
 def test_only_a_terminated_query_that_could_leave_out_versions_has_an_incomplete_topic() -> None:
     log = CommandLog(f"{SOURCES} {NAMED} {COPY} {COUNTS} CREATE TABLE f AS SELECT * FROM b WHERE v > 'a';")
-    log.run("CREATE TABLE g AS SELECT * FROM c; TERMINATE ALL;")
-    assert log.catalog.past_results == {"T": False, "P": True, "C": False, "F": True, "G": False}
+    log.run("CREATE TABLE j AS SELECT l.k AS k, r.v AS v FROM b l JOIN b r ON l.k = r.k;")
+    log.run("CREATE TABLE g AS SELECT * FROM c; CREATE TABLE h AS SELECT * FROM j; TERMINATE ALL;")
+    assert log.catalog.past_results == {
+        **dict.fromkeys("TCG", Completeness.INCOMPLETE),
+        **dict.fromkeys("JH", Completeness.UNKNOWN),
+        **dict.fromkeys("PF", Completeness.COMPLETE),
+    }
