@@ -32,6 +32,7 @@ OWN_COUNTS = f"""
     CREATE TABLE counts AS {COUNTS};
     CREATE TABLE counted AS SELECT t.k AS k, n FROM t JOIN {{}} c ON t.k = c.k;
     CREATE STREAM x AS SELECT s.k, n FROM s JOIN counted ON s.k = counted.k;"""
+EXPIRING = "CREATE TABLE x WITH (TTL='1 HOUR') AS SELECT k, COUNT(*) FROM {} GROUP BY k;"
 LISTS = """
     CREATE TABLE counts AS SELECT k, COUNT(*) AS n FROM {} GROUP BY k;
     CREATE TABLE x AS SELECT n, {}(n) FROM counts GROUP BY n;"""
@@ -56,8 +57,9 @@ WRITER = "CREATE TABLE w WITH (KAFKA_TOPIC='later') AS "
         (OWN_COUNTS.format(f"({COUNTS})"), []),
         (OWN_COUNTS.format("counts"), []),
         (OWN_COUNTS.format("t").replace("k, n FROM t", "k, c.v AS n FROM t"), []),
-        ("CREATE TABLE x WITH (TTL='1 HOUR') AS SELECT k, COUNT(*) FROM pairs GROUP BY k;", [DELAYED_EXPIRY]),
-        ("CREATE TABLE x WITH (TTL='1 HOUR') AS SELECT k, COUNT(*) FROM s GROUP BY k;", []),
+        (EXPIRING.format("pairs"), [DELAYED_EXPIRY]),
+        (f"TERMINATE ALL; {EXPIRING.format('pairs')}", [DELAYED_EXPIRY]),
+        (EXPIRING.format("s"), []),
         ("CREATE TABLE x AS SELECT k, COUNT(*) FROM pairs WINDOW SESSION (1 HOUR) GROUP BY k;", []),
         (LISTS.format("pairs", "COLLECT_LIST"), [DELAYED_CHANGES]),
         (LISTS.format("pairs", "SUM"), []),

@@ -32,7 +32,7 @@ TERMINATED_TABLE: Final = (
 )
 UNKNOWN_ORDER: Final = (
     "a terminated query has computed a table of this join. If rows reached it after newer rows with their key, old "
-    "events can meet the wrong rows. Compute the table in a subquery of the join, which warns only of actual disorder"
+    "events can meet the wrong rows. Compute the table in a subquery of the join, which checks the order of its rows"
 )
 OUTDATED_READER: Final = (
     "{name} was planned before this query wrote one of its sources, so it can take this query's rows in the wrong "

@@ -21,8 +21,8 @@ CYCLIC_TABLE: Final = (
     "the order of arrival, so events can meet the wrong rows. RECOMPUTE the table that has that join"
 )
 DELAYED_EXPIRY: Final = (
-    "this table has a TTL, and gets rows after newer ones from an outer join, final windows or OVER, so an aggregate "
-    "can expire too early or too late. To end an aggregate after a gap in event time, use a SESSION window"
+    "this table has a TTL, and gets rows after newer ones from a join, final windows, OVER or a terminated query, so "
+    "an aggregate can expire too early or too late. To end an aggregate after a gap in event time, use a SESSION window"
 )
 OVERTAKEN_TABLE: Final = (
     f"a table of this join gets its changes after newer events, and with {steps.JOIN_GRACE}=0 the events do not wait "
@@ -38,15 +38,14 @@ def timing_warnings(plan: steps.Plan, lineage: Lineage, delays: Delays) -> list[
     """Return the warnings about a new query."""
     own = list(steps.walk(plan.root))
     tables = [step for join in table_lookups(plan) if not join.current for step in lineage.steps_before(join.right)]
-    expiring = (step for step in own if isinstance(step, steps.Aggregate) and step.ttl_ms is not None)
     warnings = []
-    if any(_is_outer_join(step, eager=True) for step in own):
+    if any(map(_is_eager_outer_join, own)):
         warnings.append(EARLY_UNMATCHED)
     if any(_stores_backdated_windows(step, lineage) for step in tables):
         warnings.append(BACKDATED_WINDOWS)
     if any(isinstance(step, steps.Join) and steps.is_table(step) and has_cycle(step) for step in tables):
         warnings.append(CYCLIC_TABLE)
-    if any(_delays_events(step) for aggregate in expiring for step in lineage.steps_before(aggregate)):
+    if any(map(delays.expires_delayed_rows, own)):
         warnings.append(DELAYED_EXPIRY)
     if any(map(delays.overtakes_table, own)):
         warnings.append(OVERTAKEN_TABLE)
@@ -55,10 +54,10 @@ def timing_warnings(plan: steps.Plan, lineage: Lineage, delays: Delays) -> list[
     return warnings
 
 
-def _is_outer_join(step: steps.Step, *, eager: bool) -> bool:
+def _is_eager_outer_join(step: steps.Step) -> bool:
     if not isinstance(step, steps.Join) or step.within is None:
         return False
-    return step.kind != "INNER" and step.within.eager == eager
+    return step.kind != "INNER" and step.within.eager
 
 
 def _stores_backdated_windows(step: steps.Step, lineage: Lineage) -> bool:
@@ -67,8 +66,3 @@ def _stores_backdated_windows(step: steps.Step, lineage: Lineage) -> bool:
         return False
     windows = (part.window for part in lineage.steps_before(step) if isinstance(part, steps.Aggregate))
     return step.key.window.kind == "SESSION" or any(window and window.emit_final for window in windows)
-
-
-def _delays_events(step: steps.Step) -> bool:
-    is_sorting = isinstance(step, steps.Over) and step.event_time is not None
-    return is_sorting or isinstance(step, steps.FinalRows) or _is_outer_join(step, eager=False)

@@ -55,6 +55,10 @@ class Delays:
             return is_ordered and self._is_delayed(step.input)
         return False
 
+    def expires_delayed_rows(self, step: steps.Step) -> bool:
+        """Return True for an aggregation whose TTL can pass before rows of that time have arrived."""
+        return isinstance(step, steps.Aggregate) and step.ttl_ms is not None and self._is_delayed(step.input)
+
     def overtakes_table(self, step: steps.Step) -> bool:
         """Return True for a stream-table join whose events do not wait for the delayed changes of its table."""
         if not isinstance(step, steps.Join) or not steps.is_table_lookup(step):
