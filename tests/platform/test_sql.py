@@ -291,21 +291,22 @@ def test_each_server_answers_for_all_partitions_and_one_takes_over(server: Serve
         + "".join(f"INSERT INTO {stream} VALUES ({at}, 'ann', {at});" for at in range(8))
     )
     scan, rows, state = f"SELECT * FROM {stream}_T;", [[at, at] for at in range(8)], tmp_path / "state"
+    own = f"*_{stream}_T_*"  # TERMINATE ALL leaves the source tables of earlier tests running.
     second = Server(server.bootstrap, server.registry, tmp_path / "stderr", "-c", f"ksql.streams.state.dir={state}")
     try:
-        wait_until(lambda: list(state.glob("*/*/Source/*/data.mdb")), seconds=60, what="a partition to move")
+        wait_until(lambda: list(state.glob(f"{own}/*/Source/*/data.mdb")), seconds=60, what="a partition to move")
         wait_until(lambda: sorted(second.rows(scan)) == rows, seconds=60, what="all rows")
         for asked in (server, second):
             assert [asked.rows(f"SELECT * FROM {stream}_T WHERE id = {at};")[0] for at in range(8)] == rows
         assert server.stop() == 0
         assert sorted(second.rows(scan)) == rows
-        wait_until(lambda: list(state.glob("*/*/Source/lease")), seconds=60, what="the lease on all partitions")
+        wait_until(lambda: list(state.glob(f"{own}/*/Source/lease")), seconds=60, what="the lease on all partitions")
         second.run(f"INSERT INTO {stream} VALUES (7, 'ann', 70);")
         lookup, rows[7] = f"SELECT * FROM {stream}_T WHERE id = {{}};", [7, 70]
         wait_until(lambda: second.rows(lookup.format(7)) == [rows[7]], seconds=60, what="the update")
         assert [second.rows(lookup.format(at)) for at in range(9)] == [*([row] for row in rows), []]
         second.run(f"DROP TABLE {stream}_T;")
-        assert not list(state.iterdir())
+        assert not list(state.glob(own))
     finally:
         second.stop()
         server.stop()
