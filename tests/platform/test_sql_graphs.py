@@ -140,7 +140,8 @@ def test_generated_graphs_give_the_results_of_duckdb(server: Server, nodes: list
                 print(failure, flush=True)
                 failures.append(failure.partition("\n")[0])
     print(f"{CASES} graphs, {len(failures)} failed:", dict(sorted(shared.counts.items())))
-    assert not failures, "the output has the graphs; OTTLA_SEED=SEED OTTLA_GRAPH_CASES=1 repeats one"
+    repeat = f"OTTLA_SEED=SEED OTTLA_GRAPH_CASES=1 OTTLA_GRAPH_SHAPE={SHAPE} OTTLA_GRAPH_BROKERS={BROKERS}"
+    assert not failures, f"the output has the graphs; {repeat} repeats one"
     assert shared.counts[WARNED] <= 5 + CASES * WARNED_SHARE, "CREATE warns of results that used to be exact"
 
 
