@@ -21,16 +21,11 @@ REJOIN = (
 )
 
 
-@pytest.mark.parametrize("seed", seeds.several(20))
+@pytest.mark.parametrize(
+    "seed", [*seeds.several(20), *(pytest.param(seeds.seed(n), marks=pytest.mark.soak) for n in range(20, 600))]
+)
 def test_a_group_is_always_safe_and_converges(seed):
     History(seed).run()
-
-
-@pytest.mark.soak
-def test_many_histories():
-    for seed in seeds.several(600):
-        print("seed", seed)
-        History(seed).run()
 
 
 class History:
