@@ -143,7 +143,7 @@ class Replay:
         self._is_settled = False
 
     def _settle(self) -> None:
-        """Wait until each query has committed all of its input."""
+        """Wait until each query has committed all of its input, and its output can be read."""
         if self._is_settled:
             return
         query_ids = [query["id"] for query in self._sql.run("SHOW QUERIES;")[0]["queries"]]
@@ -154,7 +154,7 @@ class Replay:
             if not all(self._has_committed(query_id, ends) for query_id in query_ids):
                 return False
             before, ends = ends, self._ends()
-            return before == ends
+            return before == ends and self._are_stable(ends)
 
         wait_until(is_settled, seconds=30, what="the queries to commit their input", pause=0.05)
         self._is_settled = True
@@ -168,6 +168,11 @@ class Replay:
             for partition, end in ends.items()
             if partition.topic in self._sources[query_id] or partition.topic.startswith(prefix)
         )
+
+    def _are_stable(self, ends: Mapping[TopicPartition, int]) -> bool:
+        """Return False while a commit marker is missing. The one for the group's offsets can be written first."""
+        stable = self._admin.list_offsets(dict.fromkeys(ends, "latest"), read_committed=True)
+        return all(getattr(stable[partition], "offset", 0) >= end for partition, end in ends.items())
 
     def _check_topics(self) -> None:
         """Compare the records of each topic in order; with several partitions, those of each key."""
