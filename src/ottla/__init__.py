@@ -2,6 +2,6 @@
 
 from ottla import _compiled_sources
 
-__version__ = "0.5.0.dev0"
+__version__ = "0.5.0"
 
 _compiled_sources.require_current()
