@@ -46,7 +46,7 @@ PARTS = {
     ),
     "partitions": Part("compare.py --line partitions --warm-up-max 15", BROKER_SMOKE),
     "shares": Part("shares.py --warm-up-max 90", "--seconds 0.3 --warm-up 0 --warm-up-max 0 --records 3000000"),
-    "events": Part("events.py", "--seconds 0.3 --scale 0.01", takes_earlier=True),
+    "events": Part("events.py --workloads produce load memory", "--seconds 0.3 --scale 0.01", takes_earlier=True),
     "sql": Part(
         "sql.py --workloads filter group-by group-by-6 group-by-avro window join --seconds 5 --warm-up 4 "
         "--warm-up-max 40",
