@@ -6,6 +6,7 @@ type such as ``io.debezium.time.MicroTimestamp``, whether it was declared or inf
 
 from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from datetime import UTC, date, datetime, time
 from functools import lru_cache
 from typing import Any, Final
@@ -14,7 +15,7 @@ from msgspec import DecodeError, Raw
 from msgspec.json import Decoder
 
 from ottla.formats.contracts.enforcement import with_read_rules
-from ottla.formats.framing import Part
+from ottla.formats.framing import FRAME_BYTES, Part, may_have_prefix
 from ottla.formats.registry.readers import Message
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.formats.types.connect_json import from_envelope_schema
@@ -25,6 +26,7 @@ from ottla.sql import types
 from ottla.sql.errors import first_duplicate
 from ottla.sql.formats.coercion import Microseconds, row_coercer
 from ottla.sql.formats.foreign_schemas import rewritten, sql_type
+from ottla.sql.formats.internal import INTERNAL
 from ottla.sql.formats.json_rows import decode_value, tidied
 from ottla.sql.formats.layout import Layout, Read, Row
 from ottla.sql.formats.registered import RowReaders, schema_format
@@ -86,6 +88,25 @@ def avro_envelope_readers(layout: Layout, topic: str, schemas: Schemas, needed: 
         return _row_reader(layout, needed, lambda payload: unpack(decode(payload)))
 
     return schemas.readers(topic, layout.part, "AVRO", with_read_rules(compile_reader))
+
+
+def key_without_schema(layout: Layout) -> Callable[[bytes], bytes]:
+    """Return the function that gives a key the same bytes before and after a change of its schema.
+
+    State is partitioned by these bytes, so they are a storage format, and depend on no registry. A key that has no
+    schema or cannot be read stays as it is.
+    """
+    if layout.format.name == "AVRO":
+        return lambda key: key[FRAME_BYTES:] if may_have_prefix(key) else key
+    read = json_envelope_reader(layout, layout.columns)
+
+    def without_schema(key: bytes) -> bytes:
+        with suppress(ValueError):
+            if has_envelope(_decode_fields(key)):
+                return INTERNAL.serialize(read(key))
+        return key
+
+    return without_schema
 
 
 def has_envelope(value: Any) -> bool:

@@ -22,7 +22,7 @@ from ottla.formats.types.model import Kind
 from ottla.sql.errors import SqlError
 from ottla.sql.formats.coercion import FAILURES
 from ottla.sql.formats.delimited import delimited_reader, delimited_writer
-from ottla.sql.formats.envelopes import avro_envelope_readers, json_envelope_reader
+from ottla.sql.formats.envelopes import avro_envelope_readers, json_envelope_reader, key_without_schema
 from ottla.sql.formats.json_rows import ObjectReader, json_bulk_writer, json_reader, json_writer
 from ottla.sql.formats.layout import Layout, OnFraction, Row, registered_layouts
 from ottla.sql.formats.registered import (
@@ -34,7 +34,7 @@ from ottla.sql.formats.registered import (
 )
 from ottla.sql.formats.schemas import SchemaCopy, Schemas, WriterSchema
 from ottla.sql.plan.relation import WINDOWEND, WINDOWSTART, Column, Format, Relation
-from ottla.streams.batch import BulkSerde, Headers, HeaderSerde
+from ottla.streams.batch import BulkSerde, CompositeKeySerde, Headers, HeaderSerde
 
 WINDOW_COLUMNS: Final[Mapping[WindowKind, tuple[str, ...]]] = {
     "time": (WINDOWSTART,),
@@ -71,7 +71,16 @@ def key_serde(
         inner_columns = columns[: -len(WINDOW_COLUMNS[serialization.sampled_window])]
         inner = key_serde(inner_columns, replace(serialization, sampled_window=None), topic, schemas)
         return _with_window_columns(inner, serialization.sampled_window)
-    return _serde(Layout("key", tuple(columns), serialization, on_fraction), topic, schemas, range(len(columns)))
+    serde = _serde(Layout("key", tuple(columns), serialization, on_fraction), topic, schemas, range(len(columns)))
+    if serialization.envelope != "DEBEZIUM":
+        return serde
+    return CompositeKeySerde(
+        serde.name,
+        serde.serialize,
+        serde.deserialize,
+        deserialize_record=serde.deserialize_record if isinstance(serde, HeaderSerde) else None,
+        partition_key=key_without_schema(Layout("key", tuple(columns), serialization)),
+    )
 
 
 def value_serde(

@@ -1,0 +1,83 @@
+"""A Debezium table has one row for each key, although a new key schema gives the key other bytes and partitions."""
+
+import json
+from base64 import b64encode
+from collections.abc import Callable, Iterator
+from random import Random
+from typing import Any
+
+import pytest
+
+from harness.processes import wait_until
+from harness.sql_server import Server
+from ottla.client.sync import Producer
+from ottla.formats.texts import TextSerializer
+from ottla.testing import KafkaBroker
+
+pytestmark = pytest.mark.timeout(240)
+
+WriteKey = Callable[[int], bytes]
+DECIMAL = {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "0"}}
+
+
+@pytest.fixture(scope="module")
+def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
+    with KafkaBroker() as broker:
+        log = tmp_path_factory.mktemp("sql") / "stderr"
+        running = Server(broker.bootstrap_servers, broker.schema_registry_url, log)
+        yield running
+        assert running.stop() == 0
+
+
+def json_keys(field: dict[str, Any], convert: Callable[[int], Any] = int) -> WriteKey:
+    schema = {"type": "struct", "fields": [field | {"field": "id"}]}
+    return lambda key: json.dumps({"schema": schema, "payload": {"id": convert(key)}}).encode()
+
+
+def avro_keys(server: Server, topic: str, kind: str) -> WriteKey:
+    schema = {"type": "record", "name": "Key", "fields": [{"name": "id", "type": kind}]}
+    write = TextSerializer(server.registry, ("AVRO", json.dumps(schema))).for_topic(topic, "key")
+    return lambda key: write({"id": key})
+
+
+@pytest.mark.parametrize("name", ["JSON", "AVRO"])
+def test_queries_follow_the_rows_through_new_key_schemas(server: Server, name: str) -> None:
+    if name == "JSON":
+        as_decimal = json_keys(DECIMAL, lambda key: b64encode(bytes([key])).decode())
+        writers = [json_keys({"type": "int32"}), json_keys({"type": "int64"}), as_decimal]
+    else:
+        writers = [avro_keys(server, name, kind) for kind in ("int", "long")]
+    server.create_topic(name, partitions=3)
+    declaration = (
+        f"(id BIGINT PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{name}', ENVELOPE='DEBEZIUM', KEY_FORMAT='{name}')"
+    )
+    totals = f"SELECT id % 2 AS odd, COUNT(*), SUM(n) FROM T_{name} GROUP BY id % 2"
+    server.run(
+        f"""CREATE TABLE T_{name} {declaration};
+        CREATE SOURCE TABLE STORED_{name} {declaration};
+        CREATE TABLE LIVE_{name} AS {totals};"""
+    )
+    random = Random(1)
+    rows: dict[int, int] = {}
+
+    def expect(query: str, expected: list[list[int]]) -> None:
+        wait_until(lambda: sorted(server.rows(f"{query};")) == expected, seconds=60, what=f"{expected} from {query}")
+
+    for write_key in writers:
+        with Producer(server.bootstrap) as producer:
+            for key in random.choices(range(40), k=80):
+                rows[key] = random.randrange(1000)
+                event = {"op": "u", "after": {"id": key, "n": rows[key]}}
+                if random.random() < 0.3:
+                    del rows[key]
+                    event = {"op": "d", "after": None}
+                producer.send_soon(name, json.dumps(event).encode(), key=write_key(key))
+        groups = [[n for key, n in rows.items() if key % 2 == odd] for odd in (0, 1)]
+        expected = [[odd, len(group), sum(group)] for odd, group in enumerate(groups)]
+        expect(f"SELECT * FROM LIVE_{name}", expected)
+
+    server.run(f"CREATE TABLE LATER_{name} AS {totals};")
+    expect(f"SELECT * FROM LATER_{name}", expected)
+    all_keys = ", ".join(map(str, range(40)))
+    for source in (f"T_{name}", f"STORED_{name}", f"STORED_{name} WHERE id IN ({all_keys})"):
+        expect(f"SELECT * FROM {source}", sorted(map(list, rows.items())))
