@@ -57,6 +57,11 @@ def test_queries_follow_the_rows_through_new_key_schemas(server: Server, name: s
         CREATE SOURCE TABLE STORED_{name} {declaration};
         CREATE TABLE LIVE_{name} AS {totals};"""
     )
+    malformed = json_keys(
+        {"type": "struct", "name": "io.debezium.data.VariableScaleDecimal", "fields": []}, lambda _: {}
+    )
+    with Producer(server.bootstrap) as producer:
+        producer.send(name, b'{"op": "c", "after": {"n": 1}}', key=malformed(0))
     random = Random(1)
     rows: dict[int, int] = {}
 

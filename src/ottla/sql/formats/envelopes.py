@@ -101,7 +101,7 @@ def key_without_schema(layout: Layout) -> Callable[[bytes], bytes]:
     read = json_envelope_reader(layout, layout.columns)
 
     def without_schema(key: bytes) -> bytes:
-        with suppress(ValueError):
+        with suppress(Exception):  # The task that reads the record reports it.
             if has_envelope(_decode_fields(key)):
                 return INTERNAL.serialize(read(key))
         return key
