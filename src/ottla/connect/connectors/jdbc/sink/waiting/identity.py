@@ -1,12 +1,15 @@
 """The identity of a row: its table and key as text, the same for a record's encoded values and a query's result."""
 
+import re
 from collections.abc import Iterable
 from datetime import UTC, datetime
-from typing import Any
+from typing import Any, Final
 
 from ottla.connect.connectors.databases.model import Column, Table
 from ottla.connect.connectors.jdbc.sink.batches import Row
 from ottla.formats.values.decimals import abbreviated, decimal_text, to_decimal
+
+_FRACTION: Final = re.compile(r"\.\d+")
 
 
 def identity_of(row: Row) -> str:
@@ -28,6 +31,8 @@ def comparable(column: Column, value: Any) -> str:
         if column.family in ("timestamp", "instant"):
             moment = value if isinstance(value, datetime) else datetime.fromisoformat(value)
             return str(moment.astimezone(UTC).replace(tzinfo=None) if moment.tzinfo else moment)
+        if column.family == "time":
+            return _FRACTION.sub(lambda found: found[0].rstrip("0").removesuffix("."), str(value))
     except (ValueError, TypeError):
         pass  # Such as infinity, which has one notation.
     return str(value).rstrip(" ") if column.type in ("bpchar", "char") else str(value)
