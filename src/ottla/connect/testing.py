@@ -102,12 +102,12 @@ class MemoryTopics:
         return {} if extent is None else extent.ends
 
     def group_offsets(
-        self, topics: Collection[str], groups: Collection[str] | None = None
+        self, topics: Collection[str], groups: Collection[str] | None = None, *, prefix: str = ""
     ) -> dict[str, dict[TopicPartition, int]]:
         return {
             group: {place: offset for place, offset in offsets.items() if place.topic in topics}
             for group, offsets in self.groups.items()
-            if groups is None or group in groups
+            if (groups is None or group in groups) and group.startswith(prefix)
         }
 
     def keeps_all_keys(self, topic: str) -> bool:

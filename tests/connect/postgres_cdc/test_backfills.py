@@ -196,11 +196,16 @@ def test_each_consumer_group_gets_the_rows_again_once_it_has_read_the_deletes_of
     assert database.drain(source) == [], "one group has had the rows, and the other is still behind"
     assert len(changes(catch_up(database, source, "slow"))) == 6
     assert all(copy_by_id(order, lag) == set(range(1, 7)) for order in orders)
-    assert (status(source), [offset for _, offset in source.offsets if "moved_keys" in offset]) == ("", [])
+    assert status(source) == ""
+    source.topics.expire(TOPIC)
+    source.restart()
+    read_until(source, lambda _: not any("moved_keys" in offset for _, offset in source.offsets))
 
 
 class HiddenGroups(MemoryTopics):
-    def group_offsets(self, topics: Collection[str], groups: Collection[str] | None = None) -> NoReturn:
+    def group_offsets(
+        self, topics: Collection[str], groups: Collection[str] | None = None, *, prefix: str = ""
+    ) -> NoReturn:
         raise KafkaError(ErrorCode.CLUSTER_AUTHORIZATION_FAILED, f"denied for {topics}")
 
 

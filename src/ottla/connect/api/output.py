@@ -38,11 +38,12 @@ class Topics(Protocol):
         ...
 
     def group_offsets(
-        self, topics: Collection[str], groups: Collection[str] | None = None
+        self, topics: Collection[str], groups: Collection[str] | None = None, *, prefix: str = ""
     ) -> Mapping[str, Mapping[TopicPartition, int]]:
         """Return the committed offsets in these topics of some consumer groups, or of all, which takes much longer.
 
         A partition that is assigned to a member and has no offset yet has 0. It raises if groups may be hidden.
+        Groups whose names do not start with the ``prefix`` are left out.
         """
         ...
 

@@ -108,7 +108,7 @@ class KafkaTopics:
         return {number: found.get(number) for number in metadata.partitions}
 
     def group_offsets(
-        self, topics: Collection[str], groups: Collection[str] | None = None
+        self, topics: Collection[str], groups: Collection[str] | None = None, *, prefix: str = ""
     ) -> dict[str, dict[TopicPartition, int]]:
         admin = self._started_admin()
         if groups is None:
@@ -116,7 +116,7 @@ class KafkaTopics:
             admin.list_reassignments()
             groups = [group.group_id for group in admin.list_groups() if group.type != "share"]
         found = {}
-        for name, group in admin.describe_groups(list(groups)).items():
+        for name, group in admin.describe_groups([name for name in groups if name.startswith(prefix)]).items():
             if isinstance(group, KafkaError):
                 if group.code is ErrorCode.GROUP_ID_NOT_FOUND:
                     continue

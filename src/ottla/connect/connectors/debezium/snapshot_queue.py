@@ -67,6 +67,8 @@ class MovedKeys(Struct, frozen=True, omit_defaults=True):
     """The offset after them, by partition."""
     repaired_groups: tuple[str, ...] = ()
     """The consumer groups that have passed these offsets, and for which the rows were then emitted again."""
+    only_sinks: bool = False
+    """The groups that read the topic then have had the rows. Of later ones, only those of sink connectors get them."""
 
 
 class Backfill(Struct, kw_only=True, omit_defaults=True, rename={"baseline": "mark", "omission": "doubt"}):

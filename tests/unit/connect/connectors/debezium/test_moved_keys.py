@@ -7,8 +7,9 @@ import pytest
 
 from harness.tables import each_row
 from ottla.client import ErrorCode, KafkaError, TopicPartition
+from ottla.connect.api.output import TopicExtent
 from ottla.connect.connectors.debezium.filters import TableId
-from ottla.connect.connectors.debezium.repairs.moved_keys import MovedKeysRepair, after_commits
+from ottla.connect.connectors.debezium.repairs.moved_keys import MovedKeysRepair, after_commits, may_have_old_records
 from ottla.connect.connectors.debezium.snapshot_queue import Backfill, MovedKeys, SnapshotQueue
 from ottla.connect.testing import MemoryTopics
 
@@ -16,7 +17,8 @@ TABLE = TableId("public", "t")
 ENDS = {0: 5, 1: 3}
 PASSED = {TopicPartition("t", 0): 5, TopicPartition("t", 1): 4}
 BEHIND = {TopicPartition("t", 0): 9, TopicPartition("t", 1): 2}
-# The groups that have had the rows, the offsets of all, those that need them now, and those to remember.
+# The groups that have had the rows, the offsets of all, those that need them now, and those to remember,
+# or None once only sinks are watched.
 CASES = [
     ("", {}, "", ""),
     ("", {"a": {TopicPartition("other", 0): 9}}, "", ""),
@@ -34,8 +36,27 @@ CASES = [
 def test_a_group_needs_the_rows_once_after_it_has_passed_the_old_records(
     repaired: str, groups: dict[str, dict[TopicPartition, int]], due: str, remembered: str | None
 ) -> None:
-    remaining = None if remembered is None else MovedKeys("t", ENDS, tuple(remembered))
+    remaining = MovedKeys("t", ENDS, tuple(remembered or repaired + due), only_sinks=remembered is None)
     assert after_commits(MovedKeys("t", ENDS, tuple(repaired)), groups) == (list(due), remaining)
+
+
+def test_a_later_sink_needs_the_rows_each_time_that_it_has_read_the_old_records() -> None:
+    moved = MovedKeys("t", ENDS, ("a",), only_sinks=True)
+    due = []
+    for offsets in (BEHIND, PASSED, PASSED, {}, PASSED, BEHIND, PASSED):
+        caught_up, moved = after_commits(moved, {"console": PASSED, "connect-b": offsets})
+        due.append(caught_up)
+    assert due == [[], ["connect-b"], [], [], ["connect-b"], [], ["connect-b"]]
+
+
+@each_row(
+    ("starts", "ends", "expected"),
+    [({0: 5, 1: 2}, {0: 9, 1: 3}, True), ({0: 5, 1: 3}, {0: 9, 1: 3}, False), ({0: 0, 1: 0}, {0: 9, 1: 2}, False)],
+)
+def test_the_old_records_end_with_retention_or_with_the_topic(
+    starts: dict[int, int], ends: dict[int, int], *, expected: bool
+) -> None:
+    assert may_have_old_records(MovedKeys("t", ENDS), TopicExtent(topic_id="", starts=starts, ends=ends)) == expected
 
 
 @each_row(
@@ -55,12 +76,13 @@ def test_only_a_refusal_leaves_moved_keys_to_the_operator(answer: object, *, is_
     repair = MovedKeysRepair(Mock(**{"group_offsets.side_effect": [answer]}), queue)
     repair.watch(TABLE, MovedKeys("t", ENDS))
     repair.step()
-    outcomes = {"wait": queue.moved_keys, "status": queue.stale, "backfill": queue.pending and not is_busy}
+    is_waiting = queue.moved_keys == {TABLE: MovedKeys("t", ENDS)}
+    outcomes = {"wait": is_waiting, "status": queue.stale, "backfill": queue.pending and not is_busy}
     assert [name for name, has_happened in outcomes.items() if has_happened] == [expected]
 
 
 @pytest.mark.parametrize("remedy", ["start its consumers", "delete the group"])
-def test_the_status_names_a_group_that_is_behind_and_only_that_one_is_asked_again(
+def test_the_status_names_a_group_that_is_behind_and_only_that_one_and_the_sinks_are_asked_again(
     monkeypatch: pytest.MonkeyPatch, remedy: str
 ) -> None:
     clock = Mock(**{"monotonic.side_effect": count(step=60)})
@@ -73,7 +95,8 @@ def test_the_status_names_a_group_that_is_behind_and_only_that_one_is_asked_agai
     repair.watch(TABLE, MovedKeys("t", ENDS))
     for _ in range(3):
         repair.step()
-    assert [call.args[1:] for call in topics.group_offsets.call_args_list] == [(), ({"slow"},), ({"slow"},)]
+    asked = [call.kwargs or call.args[1:] for call in topics.group_offsets.call_args_list]
+    assert asked == [(), *[({"slow"},), {"prefix": "connect-"}] * 2]
     [line] = repair.progress
     assert "public.t" in line
     assert "the group slow" in line

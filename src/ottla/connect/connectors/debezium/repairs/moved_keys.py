@@ -3,6 +3,9 @@
 After a change of the key, a row's old record or its delete is in one partition, and its new record in another. A
 consumer that lags may apply the older one last. Once its group has committed the offsets after all old records, any
 record that is written later is also applied later, so emitting the rows once more corrects its copy.
+
+A sink that starts later reads the same records, so it gets the rows too. Other later groups do not: each look at the
+topic with a new group would cost a backfill.
 """
 
 import time
@@ -12,7 +15,7 @@ from typing import Final
 from msgspec.structs import replace
 
 from ottla.client import KafkaError, TopicPartition
-from ottla.connect.api.output import Topics
+from ottla.connect.api.output import TopicExtent, Topics
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Backfill, MovedKeys, SnapshotQueue
 from ottla.runtime.backoff import Backoff
@@ -21,6 +24,7 @@ from ottla.runtime.logging import get_logger
 GroupOffsets = Mapping[str, Mapping[TopicPartition, int]]
 
 _INTERVAL_SECONDS_MAX: Final = 60.0
+_SINK_PREFIX: Final = "connect-"
 _log = get_logger(__name__)
 
 
@@ -62,9 +66,12 @@ class MovedKeysRepair:
             return
         self._next_check = time.monotonic() + self._backoff.next_seconds()
         try:
-            if self._is_unchanged(due):
-                return
-            groups = self._topics.group_offsets({moved.topic for moved in due.values()})
+            groups = self._group_offsets(due)
+            ended = {
+                table
+                for table, moved in due.items()
+                if moved.only_sinks and not may_have_old_records(moved, self._topics.extent(moved.topic))
+            }
         except KafkaError as error:
             _log.warning("the consumer groups cannot be described", reason=str(error))
             if not error.retriable:
@@ -77,16 +84,20 @@ class MovedKeysRepair:
             if caught_up:
                 reason = f"its keys have moved while the group {caught_up[0]} may have been behind"
                 queue.begin(table, Backfill(reason=reason, deletes=False))
-            if remaining != moved:
+            if table in ended:
+                self._update(table, None)
+            elif remaining != moved:
                 self._update(table, remaining)
 
-    def _is_unchanged(self, due: Mapping[TableId, MovedKeys]) -> bool:
-        """Return True if the same groups are still behind. That spares a request for each group of the cluster."""
-        if not all(self._lagging.get(table) for table in due):
-            return False
-        names = {name for table in due for name in self._lagging[table]}
-        groups = self._topics.group_offsets({moved.topic for moved in due.values()}, names)
-        return all(lagging_groups(moved, groups) == self._lagging[table] for table, moved in due.items())
+    def _group_offsets(self, due: Mapping[TableId, MovedKeys]) -> GroupOffsets:
+        """While the same groups are behind, ask only them and the sinks. Each group of the cluster costs a request."""
+        topics = {moved.topic for moved in due.values()}
+        behind = {table: self._lagging.get(table, []) for table, moved in due.items() if not moved.only_sinks}
+        if all(behind.values()):
+            groups = self._topics.group_offsets(topics, {name for names in behind.values() for name in names})
+            if all(lagging_groups(due[table], groups) == names for table, names in behind.items()):
+                return {**groups, **self._topics.group_offsets(topics, prefix=_SINK_PREFIX)}
+        return self._topics.group_offsets(topics)
 
     def _leave_to_operator(self, table: TableId, error: KafkaError) -> None:
         self._update(table, None)
@@ -105,14 +116,16 @@ class MovedKeysRepair:
         self._queue.save(table)
 
 
-def after_commits(moved: MovedKeys, groups: GroupOffsets) -> tuple[list[str], MovedKeys | None]:
-    """Return the groups that need the rows now, and what is left to wait for: a group that is behind, or the first."""
+def after_commits(moved: MovedKeys, groups: GroupOffsets) -> tuple[list[str], MovedKeys]:
+    """Return the groups that need the rows now, and what to remember."""
     lagging = lagging_groups(moved, groups)
-    caught_up = [group for group in _unrepaired(moved, groups) if group not in lagging]
-    repaired = (*moved.repaired_groups, *caught_up)
-    if repaired and not lagging:
-        return caught_up, None
-    return caught_up, replace(moved, repaired_groups=repaired)
+    passed = [group for group in _watched(moved, groups) if group not in lagging]
+    caught_up = [group for group in passed if group not in moved.repaired_groups]
+    # A sink whose offsets were reset reads the old records again.
+    kept = [group for group in moved.repaired_groups if group in passed or not group.startswith(_SINK_PREFIX)]
+    repaired = (*kept, *caught_up)
+    only_sinks = moved.only_sinks or bool(repaired and not lagging)
+    return caught_up, replace(moved, repaired_groups=repaired, only_sinks=only_sinks)
 
 
 def lagging_groups(moved: MovedKeys, groups: GroupOffsets) -> list[str]:
@@ -120,14 +133,22 @@ def lagging_groups(moved: MovedKeys, groups: GroupOffsets) -> list[str]:
     ends = {TopicPartition(moved.topic, partition): end for partition, end in moved.ends.items()}
     return [
         group
-        for group in _unrepaired(moved, groups)
+        for group in _watched(moved, groups)
         if any(groups[group].get(place, 0) < end for place, end in ends.items())
     ]
 
 
-def _unrepaired(moved: MovedKeys, groups: GroupOffsets) -> list[str]:
+def may_have_old_records(moved: MovedKeys, extent: TopicExtent | None) -> bool:
+    """Return False once retention has deleted them, or the topic is gone or has begun again."""
+    if extent is None or any(extent.ends.get(partition, 0) < end for partition, end in moved.ends.items()):
+        return False
+    return any(extent.starts.get(partition, 0) < end for partition, end in moved.ends.items())
+
+
+def _watched(moved: MovedKeys, groups: GroupOffsets) -> list[str]:
     return sorted(
         group
         for group, offsets in groups.items()
-        if group not in moved.repaired_groups and any(place.topic == moved.topic for place in offsets)
+        if any(place.topic == moved.topic for place in offsets)
+        and (group.startswith(_SINK_PREFIX) or not (moved.only_sinks or group in moved.repaired_groups))
     )
