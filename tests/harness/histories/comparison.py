@@ -44,7 +44,8 @@ def difference(table: SourceTable, copy: Sequence[Row], *, is_typed: bool = Fals
 
 
 def _key_of(row: Row, key: Sequence[str]) -> tuple[str, ...]:
-    return tuple(str(row.get(name)) for name in key)
+    values = (row.get(name) for name in key)
+    return tuple(f"{value.normalize():f}" if isinstance(value, Decimal) else str(value) for value in values)
 
 
 def _is_equal(expected: Any, actual: Any, *, is_typed: bool) -> bool:

@@ -21,7 +21,7 @@ def change_key(script: Script) -> None:
     if table.has_other_key:
         choices += [_restore, _restore]
     if table.shape != "text" and not table.has_text_id:
-        choices.append(_turn_into_text)
+        choices.append(_retype)
     script.pick(choices)(script, table)
     if script.chance(0.7):
         script.sql(*dml.change(script, table))
@@ -56,10 +56,12 @@ def _add_surrogate(script: Script, table: Table) -> None:
     _replace_key(script, table, name)
 
 
-def _turn_into_text(script: Script, table: Table) -> None:
-    table.has_text_id = True
+def _retype(script: Script, table: Table) -> None:
+    table.has_text_id = not table.has_decimal_id and script.chance(0.4)
+    table.has_decimal_id = not table.has_text_id
+    new_type = "varchar(20)" if table.has_text_id else f"numeric(24, {script.rng.randint(1, 3)})"
     name = table.key_columns[0]
-    change = f"ALTER COLUMN {name} TYPE varchar(20)" if script.is_postgres else f"MODIFY {name} varchar(20) NOT NULL"
+    change = f"ALTER COLUMN {name} TYPE {new_type}" if script.is_postgres else f"MODIFY {name} {new_type} NOT NULL"
     script.sql(f"ALTER TABLE {table.name} {change}")
 
 

@@ -99,6 +99,7 @@ class Table:
     has_other_key: bool = False
     """Its primary key is not `key_columns`."""
     has_text_id: bool = False
+    has_decimal_id: bool = False
     renamed_key: tuple[str, ...] = ()
     surrogate_key: str | None = None
 

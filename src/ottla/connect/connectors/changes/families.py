@@ -1,6 +1,7 @@
 """Families of column types. A copy widens a column within its family, and is rebuilt for most other changes.
 
-A sink keeps the family in the comment of each column that it creates, so the names must not change.
+A key is another key already in another notation, as 1.0 and 1.00 are: its records are in another partition, and the
+source deletes the old one. A sink keeps these names in the comments of its columns, so they must not change.
 """
 
 from collections.abc import Mapping
@@ -67,6 +68,13 @@ def family_of(field: DataType) -> str:
     return item if item == "json" and logical.item.is_container else f"{item.removesuffix('[]')}[]"
 
 
+@lru_cache(LAYOUTS_MAX)
+def type_of(field: DataType, *, is_key: bool) -> str:
+    """Return a field's family, and for a key also its notation if there are several: `number (scale 2)`."""
+    notation = _notation(field) if is_key else None
+    return f"{family_of(field)} ({notation})" if notation else family_of(field)
+
+
 def keeps_json_text(field: DataType) -> bool:
     """Return True if the source says that its column is `json` or `json[]`, which unlike `jsonb` keeps any text."""
     is_json = (field.item if field.kind == "array" else field).name == f"{_DATA}Json"
@@ -78,10 +86,24 @@ def differ(first: str, second: str) -> bool:
     return first != second and _UNKNOWN not in (first, second)
 
 
-def comment_for(field: DataType) -> str:
-    return _COMMENT_PREFIX + family_of(field)
+def comment_for(field: DataType, *, is_key: bool = False) -> str:
+    return _COMMENT_PREFIX + type_of(field, is_key=is_key)
 
 
-def family_in(comment: str) -> str | None:
-    """Return the family for which a sink has created a column, or None if the column is someone else's."""
-    return comment.removeprefix(_COMMENT_PREFIX) if comment.startswith(_COMMENT_PREFIX) else None
+def type_in(comment: str, *, is_key: bool) -> str | None:
+    """Return the ``type_of`` the field for which a sink has created a column, or None if it is someone else's."""
+    if not comment.startswith(_COMMENT_PREFIX):
+        return None
+    stored = comment.removeprefix(_COMMENT_PREFIX)
+    return stored if is_key else stored.partition(" (")[0]
+
+
+def _notation(field: DataType) -> str | None:
+    """Integers of all widths are the same, because a topic's keys keep the first width that can hold them."""
+    if field.name == f"{_DATA}Enum" or (field.name and logical_type(field)):
+        return field.name.rpartition(".")[2]
+    if field.kind == "decimal":
+        return f"scale {field.scale}"
+    if field.kind in ("time", "timestamp"):
+        return field.unit
+    return "32 bits" if field.kind == "float32" else None

@@ -170,7 +170,7 @@ class Destination:
         id_columns = key_names or options.id_columns
         source = _struct_or_none(change.schema)
         if source is not None and is_rebuildable(change, options):
-            source = ownership.with_families(source)
+            source = ownership.with_families(source, change.key_schema.fields if change.key_schema else ())
         with _blaming_the_record():
             struct = source or schemas.infer(value)
             if struct is None or not struct.fields:
@@ -320,9 +320,9 @@ class Destination:
             columns = self._columns(latest)
             wanted = schemas.retyped_columns(columns, source)
             check_retypable(latest, wanted, self._options.branch)
-            docs = (
-                {field.name: field.type.doc for field in ownership.with_families(source).fields} if self.is_own else {}
-            )
+            key = tuple(field for field in source.fields if field.name in (self._key_fields or ()))
+            documented = ownership.with_families(source, key).fields if self.is_own else ()
+            docs = {field.name: field.type.doc for field in documented}
             retype(latest, columns, wanted, docs, self._connector)
 
         retry_conflicts(attempt)

@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from pyiceberg.schema import Schema
 from pyiceberg.types import ListType, NestedField, StringType
 
-from ottla.connect.connectors.changes.families import comment_for, differ, family_in, family_of
+from ottla.connect.connectors.changes.families import comment_for, differ, type_in, type_of
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX
 from ottla.connect.connectors.iceberg.schemas import Columns
 from ottla.connect.connectors.iceberg.settings import TableOptions
@@ -32,9 +32,9 @@ def may_rebuild(options: TableOptions) -> bool:
     return is_managed and not options.id_columns and options.branch == "main"
 
 
-def source_family(column: NestedField) -> str | None:
+def source_family(column: NestedField, *, is_key: bool = False) -> str | None:
     """Return the family for which the sink has created a column, or None if the column is someone else's."""
-    return family_in((column.doc or "").rpartition("\n")[2])
+    return type_in((column.doc or "").rpartition("\n")[2], is_key=is_key)
 
 
 def is_own(schema: Schema) -> bool:
@@ -53,11 +53,12 @@ def times_as_text(schema: Schema) -> set[str]:
 
 
 @lru_cache(LAYOUTS_MAX)
-def with_families(row: DataType) -> DataType:
+def with_families(row: DataType, key: tuple[Field, ...] = ()) -> DataType:
     """Return a row's type with the docs for its columns."""
+    of_key = {field.name: comment_for(field.type, is_key=True) for field in key}
     fields = []
     for field in row.fields:
-        doc = "\n".join(filter(None, (field.type.doc, comment_for(field.type))))
+        doc = "\n".join(filter(None, (field.type.doc, of_key.get(field.name) or comment_for(field.type))))
         fields.append(replace(field, type=replace(field.type, doc=doc)))
     return replace(row, fields=tuple(fields))
 
@@ -67,8 +68,8 @@ def other_family(columns: Columns, fields: tuple[Field, ...], *, is_key: bool) -
     existing = columns.by_name(columns.schema.as_struct())
     for field in fields:
         column = existing.get(columns.options.fold(field.name))
-        previous = None if column is None else source_family(column)
-        family = family_of(field.type)
+        previous = None if column is None else source_family(column, is_key=is_key)
+        family = type_of(field.type, is_key=is_key)
         if previous is None or not differ(previous, family):
             continue
         # The source deletes a key when its type changes, which must not remove the new row.

@@ -209,9 +209,10 @@ class TableTarget:
     def _with_new_schema(self, samples: Sequence[Change]) -> Table:
         """Return the table as it will be, without a commit."""
         newest = samples[0].layout
-        self._key_names = [field.name for field in newest.fields[: newest.key_size]]
+        key = newest.fields[: newest.key_size]
+        self._key_names = [field.name for field in key]
         row = general_type(struct_for(sample.layout) for sample in samples if sample.action != "delete")
-        row = with_times_as_text(ownership.with_families(row), self._times_as_text)
+        row = with_times_as_text(ownership.with_families(row, key), self._times_as_text)
         try:
             wanted = schemas.new_schema(row, self._options, self._key_names, inferred=False)
             if self._find() is None:

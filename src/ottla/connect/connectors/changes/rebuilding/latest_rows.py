@@ -6,6 +6,7 @@ The file has no name, so a kill leaves nothing behind.
 import pickle
 import sqlite3
 from collections.abc import Iterable, Iterator, Sequence
+from decimal import Decimal
 from functools import lru_cache
 from itertools import count
 from typing import Any, Final, NamedTuple
@@ -19,7 +20,9 @@ from ottla.connect.connectors.changes.unchanged import Placeholders
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF;
 PRAGMA recursive_triggers = ON;
-CREATE TABLE latest (identity BLOB NOT NULL UNIQUE, version INTEGER, timestamp INTEGER, topic INTEGER, record BLOB);
+CREATE TABLE latest (
+    identity BLOB NOT NULL UNIQUE, version INTEGER, timestamp INTEGER, topic INTEGER, partition INTEGER, record BLOB
+);
 CREATE TABLE counts (version INTEGER PRIMARY KEY, count INTEGER);
 CREATE TRIGGER added AFTER INSERT ON latest BEGIN UPDATE counts SET count = count + 1 WHERE version = new.version; END;
 CREATE TRIGGER removed AFTER DELETE ON latest BEGIN
@@ -30,6 +33,11 @@ CREATE TABLE known (identity BLOB PRIMARY KEY) WITHOUT ROWID;
 BEGIN;
 """
 """With recursive triggers, a row that is replaced counts as removed."""
+_REPLACE: Final = """
+INSERT OR REPLACE INTO latest SELECT ?1, ?2, ?3, ?4, ?5, ?6
+WHERE NOT EXISTS (SELECT 1 FROM latest WHERE identity = ?1 AND timestamp > ?3 AND topic = ?4 AND partition != ?5)
+"""
+"""Only timestamps order the records of a key that has moved to another partition."""
 _BATCH_RECORDS: Final = 5000
 _BATCH_BYTES: Final = 4 * 1024 * 1024
 
@@ -125,8 +133,8 @@ class LatestRows:
         if not version.is_delete and (form.key_number not in starts or timestamp < starts[form.key_number].timestamp):
             names = [version.fields[position].name for position in form.key_positions]
             starts[form.key_number] = _KeyStart(timestamp, names)
-        row = (identity, self._numbers[version], timestamp, topic_number, pickle.dumps(entry))
-        self._connection.execute("INSERT OR REPLACE INTO latest VALUES (?, ?, ?, ?, ?)", row)
+        row = (identity, self._numbers[version], timestamp, topic_number, record.partition, pickle.dumps(entry))
+        self._connection.execute(_REPLACE, row)
 
     def usages(self) -> list[Usage]:
         counts = dict(self._connection.execute("SELECT version, count FROM counts"))
@@ -221,7 +229,9 @@ class LatestRows:
 
 
 def _identity(key_number: int, values: Iterable[Any]) -> bytes:
-    return _encoded(repr([key_number, *values]))
+    """A decimal without a fraction is spelled like an integer, because a backfill takes the two for the same key."""
+    texts = (str(value) if isinstance(value, Decimal) else repr(value) for value in values)
+    return _encoded(f"{key_number}:{','.join(texts)}")
 
 
 def _encoded(identity: str) -> bytes:

@@ -13,7 +13,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
-from ottla.connect.connectors.changes.families import differ, family_of
+from ottla.connect.connectors.changes.families import differ, family_of, type_of
 from ottla.connect.connectors.changes.rows import Layout
 
 _REMEDY: Final = f"{SNAPSHOT_REMEDY}, and if this message remains, rename or drop the copy"
@@ -34,8 +34,8 @@ class Version(Struct, frozen=True, cache_hash=True):
 
     @property
     def key(self) -> frozenset[tuple[str, str]]:
-        """The names and families of its key fields. The keys of two versions are comparable only if these are equal."""
-        return frozenset((field.name, family_of(field.type)) for field in self.fields[: self.key_size])
+        """The names and types of its key fields. The keys of two versions are comparable only if these are equal."""
+        return frozenset((field.name, type_of(field.type, is_key=True)) for field in self.fields[: self.key_size])
 
 
 class Usage(Struct, frozen=True, kw_only=True):

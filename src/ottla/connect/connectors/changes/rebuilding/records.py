@@ -8,17 +8,17 @@ from msgspec.structs import replace
 
 from ottla.connect.api import DataType, Field, SinkRecord
 from ottla.connect.connectors.changes.evolution import common_type
-from ottla.connect.connectors.changes.families import family_of
+from ottla.connect.connectors.changes.families import family_of, type_of
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action, Change, Layout
 
 
 def key_of(schema: DataType | None) -> dict[str, str]:
-    """Return the family of each field of a key. It is empty unless the key is a struct."""
-    return {field.name: family_of(field.type) for field in (schema.fields if schema else ())}
+    """Return the type of each field of a key. It is empty unless the key is a struct."""
+    return {field.name: type_of(field.type, is_key=True) for field in (schema.fields if schema else ())}
 
 
 def describe_key(key: dict[str, str]) -> str:
-    return "(" + ", ".join(f"{name} {family}" for name, family in key.items()) + ")"
+    return "(" + ", ".join(f"{name} {key_type}" for name, key_type in key.items()) + ")"
 
 
 def change_of(record: SinkRecord, table: str, row: dict[str, Any] | None, schema: DataType | None) -> Change:

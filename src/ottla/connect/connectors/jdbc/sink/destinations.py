@@ -359,7 +359,8 @@ class Destinations:
                 definition = self._definitions.definition(layout, index, changes, is_added=bool(columns))
                 if definition is not None:
                     is_copy = self._options.mode == "upsert" or self._options.copies_keyless
-                    comment = comment_for(field.type) if layout.is_captured and is_copy else ""
+                    is_key = index < layout.key_size
+                    comment = comment_for(field.type, is_key=is_key) if layout.is_captured and is_copy else ""
                     name = self._name(field.name)
                     known.append(Column(name=name, type="", family="other", declaration=definition, comment=comment))
         return known[len(columns) :]

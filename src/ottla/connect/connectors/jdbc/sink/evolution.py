@@ -10,6 +10,7 @@ has. That shows a later change even where one column type serves several familie
 | that family, if the topic began with it | rebuilt | the same as above |
 | any other family | rebuilt | it waits for its owner, unless the column is text |
 | other key columns, or a key of another family | rebuilt | it waits for its owner |
+| a key in another notation, such as another scale | rebuilt | as for a wider type |
 
 Users and releases up to 0.4 leave no comments. A user may want a column of another family than its field has, so there
 only the topic's first record shows that the source has changed.
@@ -22,7 +23,7 @@ from msgspec import Struct
 
 from ottla.connect.api import DataType, Field
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
-from ottla.connect.connectors.changes.families import differ, family_in, family_of
+from ottla.connect.connectors.changes.families import differ, family_of, type_in, type_of
 from ottla.connect.connectors.changes.rows import Layout
 from ottla.connect.connectors.databases.model import Column, Dialect, Table, find_column
 from ottla.connect.connectors.jdbc.sink.column_types import column_type, new_column
@@ -61,7 +62,7 @@ class Wait(Struct, frozen=True):
 
 def source_family(column: Column) -> str | None:
     """Return the family for which the sink has created a column, or None if the column is someone else's."""
-    return family_in(column.comment)
+    return type_in(column.comment, is_key=False)
 
 
 def key_columns(table: Table) -> list[Column]:
@@ -89,13 +90,14 @@ def decide(
         return Rebuild(f"its key is ({old}), and a record has the key ({new})")
     retype = None
     for index, (field, column) in enumerate(zip(layout.fields, matches, strict=True)):
-        previous = None if column is None else source_family(column)
-        family = family_of(field.type)
+        is_key = index < layout.key_size
+        previous = None if column is None else type_in(column.comment, is_key=is_key)
+        family = type_of(field.type, is_key=is_key)
         if column is None or previous is None or not differ(previous, family):
             continue
         reason = f"the column {column.name} is for the type {previous}, and a record has {family}"
         # The source deletes the key 1 when it becomes '1', which must not remove the new row.
-        if (previous, family) in _LOSSLESS and index >= layout.key_size:
+        if (previous, family) in _LOSSLESS and not is_key:
             retype = retype or Retype(column=column, field=field, reason=reason)
         elif may_rebuild and not is_merged:
             return Rebuild(reason)
