@@ -21,7 +21,7 @@ from harness.histories.servers import Servers
 from harness.histories.targets import TARGETS, Target, TargetName, empty_target
 from harness.postgres import Postgres
 from harness.postgres_cdc.database import CdcDatabase
-from ottla.client import TopicPartition
+from ottla.client import ProducerRecord, TopicPartition
 from ottla.connect.api.output import StoredRecord
 from ottla.connect.testing import MemoryTopics, SinkTester
 
@@ -46,6 +46,12 @@ CASES = [
 
 
 class TopicsByPartition(MemoryTopics):
+    drops_records = False
+
+    def append(self, record: ProducerRecord) -> None:
+        if not self.drops_records:
+            super().append(record)
+
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
     ) -> Generator[list[StoredRecord], None, None]:
@@ -142,6 +148,24 @@ def test_a_later_sink_gets_the_rows_again(copy: Copy, change: tuple[str, str, st
     copy.commit("connect-later")
     copy.consume()
     copy.assert_equal()
+
+
+@pytest.mark.parametrize("target", ["postgresql", "iceberg"])
+@pytest.mark.parametrize(("change", "last"), [("scale", "numeric(9, 4)"), ("timestamp", "timestamp(6)")])
+def test_deleted_rows_stay_deleted_if_the_source_has_no_backfills(
+    copy: Copy, target: TargetName, change: str, last: str
+) -> None:
+    before, after, key = CHANGES[change]
+    copy.start(target, before, key)
+    copy.consume()
+    for number, key_type in enumerate((after, last), 1):
+        copy.topics.drops_records = True
+        copy.change(f"ALTER TABLE t ALTER id TYPE {key_type}")
+        copy.topics.drops_records = False
+        for statement in (f"DELETE FROM t WHERE nr = {number}", "UPDATE t SET n = n + 1 WHERE nr > 10"):
+            copy.change(statement)
+            copy.consume()
+            copy.assert_equal()
 
 
 def test_a_rebuild_takes_the_newest_record_of_a_key_that_is_in_two_partitions(copy: Copy) -> None:

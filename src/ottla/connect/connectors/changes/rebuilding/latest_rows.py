@@ -5,7 +5,7 @@ The file has no name, so a kill leaves nothing behind.
 
 import pickle
 import sqlite3
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from decimal import Decimal
 from functools import lru_cache
 from itertools import count
@@ -13,9 +13,12 @@ from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
+from ottla.connect.api import DataType
 from ottla.connect.connectors.changes.rebuilding.plan import Usage, Version
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
+from ottla.formats.types.debezium import NANOSECONDS, logical_type
+from ottla.formats.types.model import INTEGER_BITS
 
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF;
@@ -57,8 +60,8 @@ class _Form(NamedTuple):
 
     version: Version
     key_number: int
-    key_positions: list[int]
-    """In the order of the fields' names."""
+    key_writers: dict[int, Callable[[Any], str]]
+    """By position, in the order of the fields' names."""
     placeholders: list[tuple[int, tuple[Any, ...]]]
 
 
@@ -120,7 +123,7 @@ class LatestRows:
         form = self._form(change.layout, change.action == "delete")
         values = change.values
         version = form.version
-        identity = _identity(form.key_number, (values[position] for position in form.key_positions))
+        identity = _identity(form.key_number, (write(values[position]) for position, write in form.key_writers.items()))
         if unavailable := [position for position, forms in form.placeholders if values[position] in forms]:
             version, values = self._completed(identity, version, values, unavailable)
         entry = (values, topic, record.partition, record.offset)
@@ -131,7 +134,7 @@ class LatestRows:
             self._newest[version] = (timestamp, next(self._sequence))
         starts = self._key_starts.setdefault(topic_number, {})
         if not version.is_delete and (form.key_number not in starts or timestamp < starts[form.key_number].timestamp):
-            names = [version.fields[position].name for position in form.key_positions]
+            names = [version.fields[position].name for position in form.key_writers]
             starts[form.key_number] = _KeyStart(timestamp, names)
         row = (identity, self._numbers[version], timestamp, topic_number, record.partition, pickle.dumps(entry))
         self._connection.execute(_REPLACE, row)
@@ -174,7 +177,8 @@ class LatestRows:
         for key_number, start in self._key_starts[topic_number].items():
             if start.timestamp <= timestamp:
                 continue
-            row = {field.name: value for field, value in zip(latest.version.fields, latest.values, strict=True)}
+            pairs = zip(latest.version.fields, latest.values, strict=True)
+            row = {field.name: _key_writer(field.type)(value) for field, value in pairs if field.name in start.names}
             if all(name in row for name in start.names):
                 identity = _identity(key_number, (row[name] for name in start.names))
                 query = "SELECT 1 FROM latest WHERE identity = ? AND topic = ? AND timestamp > ?"
@@ -186,10 +190,11 @@ class LatestRows:
         version = Version(layout.fields, layout.key_size, is_delete)
         fields = layout.fields
         forms = [(index, self._placeholders.forms(field.type)) for index, field in enumerate(fields)]
+        key_positions = sorted(range(layout.key_size), key=lambda position: fields[position].name)
         return _Form(
             version=version,
             key_number=self._key_numbers.setdefault(version.key, len(self._key_numbers)),
-            key_positions=sorted(range(layout.key_size), key=lambda position: fields[position].name),
+            key_writers={position: _key_writer(fields[position].type) for position in key_positions},
             placeholders=[(index, found) for index, found in forms[layout.key_size :] if found],
         )
 
@@ -228,10 +233,22 @@ class LatestRows:
         return Latest(self._versions[number], *pickle.loads(entry))  # noqa: S301 - only this object has written it
 
 
-def _identity(key_number: int, values: Iterable[Any]) -> bytes:
-    """A decimal without a fraction is spelled like an integer, because a backfill takes the two for the same key."""
-    texts = (str(value) if isinstance(value, Decimal) else repr(value) for value in values)
+def _identity(key_number: int, texts: Iterable[str]) -> bytes:
     return _encoded(f"{key_number}:{','.join(texts)}")
+
+
+@lru_cache(LAYOUTS_MAX)
+def _key_writer(field: DataType) -> Callable[[Any], str]:
+    """Return how to write a key's values without their scale or unit, so that a row is found under a later key."""
+    logical, _ = logical_type(field) or (field, None)
+    if field.kind in INTEGER_BITS and logical.kind in ("time", "timestamp"):
+        return lambda value: repr(value and value * NANOSECONDS[logical.unit])
+    return _without_scale if field.kind == "decimal" and field.scale is not None else repr
+
+
+def _without_scale(value: Any) -> str:
+    text = f"{value:f}" if isinstance(value, Decimal) else repr(value)
+    return text.rstrip("0").removesuffix(".") if "." in text else text
 
 
 def _encoded(identity: str) -> bytes:

@@ -88,6 +88,7 @@ def plan_for(usages: Sequence[Usage]) -> Plan:
     # An outdated row gets the new key, under which it may have been deleted since.
     if any(usage.version.key != newest.key for usage in existing):
         existing += [usage for usage in usages if usage.version.is_delete and usage.version.key == newest.key]
+    existing += [usage for usage in usages if _begins_new_notation(usage, existing[0], written)]
     return Plan({usage.version: _source(usage, newest, families, unreliable) for usage in existing})
 
 
@@ -114,6 +115,17 @@ def lost_rows(count: int) -> Obstacle:
     return Obstacle(
         f"it would lose {_rows(count)} that the topic does not have: {remedy}; `ottla connect resync` gives them up"
     )
+
+
+def _begins_new_notation(usage: Usage, last: Usage, written: Sequence[Usage]) -> bool:
+    """Return True for deletes whose key has a notation that no row has yet. Rows follow those of a backfill."""
+    if usage.newest < last.newest or any(usage.version.key == other.version.key for other in written):
+        return False
+    return _key_families(usage.version) == _key_families(last.version)
+
+
+def _key_families(version: Version) -> dict[str, str]:
+    return {field.name: family_of(field.type) for field in version.fields[: version.key_size]}
 
 
 def _source(usage: Usage, newest: Version, families: dict[str, str], unreliable: set[str]) -> Source:
