@@ -35,8 +35,10 @@ from ottla.sql.plan import ir, steps
 from ottla.streams.batch import Batch, Headers
 from ottla.streams.dsl import Stream, Table
 from ottla.streams.dsl.flow import Flow, add_history, key_value_store, repartitioned
+from ottla.streams.dsl.grouped import aggregated
 from ottla.streams.event_time.sorting import Sort, SortBuffer, unsorted, with_row_ids
 from ottla.streams.joins.kind import LEFT, RIGHT, other_side
+from ottla.streams.operators.aggregate import Aggregator
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.operators.regroup import change_serde, regroup
 from ottla.streams.operators.result_budget import DueResults
@@ -144,9 +146,8 @@ def join_tables(
     if step.index.repartitions:
         versions = versions.repartition(name=f"{step.name}-pairs")
     versions = Stream(topology, sort_results(versions.node, key, INTERNAL, "changes"), key, INTERNAL)
-    pairs: Table[Any, Any] = versions.group_by_key().aggregate(
-        list, _with_version, name=f"{step.name}-pairs", value=INTERNAL
-    )
+    # Without the DSL's check, which takes the deletion of a pair for a forgotten `return`.
+    pairs = aggregated([(versions.group_by_key(), Aggregator(list, _with_version))], INTERNAL, f"{step.name}-pairs")
     return pairs.map(_latest_row, name=None if step.store is None else step.store.name, value=INTERNAL)
 
 

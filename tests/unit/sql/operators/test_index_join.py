@@ -56,3 +56,20 @@ def test_each_step_keeps_its_budget_and_a_new_owner_continues(result: str, chang
     rows = [json.loads(value or b"") for value in written]
     assert [(row["A"], row["B"]) for row in rows] == [(a, b) for a in range(3) for b in range(MATCHES)]
     assert len(list(join.stores["Join-index"].scan())) == MATCHES + (0 if changed == "S" else 3)
+
+
+def test_deleting_a_pair_logs_no_warning_about_aggregators(caplog: pytest.LogCaptureFixture) -> None:
+    join = "CREATE TABLE o AS SELECT u.id, t.id, t.v FROM u JOIN t ON u.v = t.v;"
+    (query,) = CommandLog(f"{SOURCES} {join}").catalog.queries.values()
+    written: list[bytes | None] = []
+    run = LocalRun(topology_of(query, "app"), 1, lambda output: written.extend(output.values))
+    for output in (records("T", 1, 1), records("U", 1, 2), Output("U", [b"0"], [None], [3])):
+        run.run(lambda task: task.process() + task.flush(), run.enqueue(output), in_batches=True)
+        for task in run.tasks:  # A new task has not checked a result yet.
+            for store in task.stores.values():
+                store.commit(0)
+        for task in list(run.tasks):
+            (part,) = (part for part in topology_of(query, "app").split() if part.number == task.topology.number)
+            run.start_task(part, 0, dict(task.stores), dict(task.processor_metadata))
+    assert [value is None for value in written] == [False, True]
+    assert caplog.messages == []
