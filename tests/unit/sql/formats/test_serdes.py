@@ -11,6 +11,8 @@ from harness.sql_columns import EVERY_TYPE, ROW, SCALAR_ROW, SCALARS, columns_of
 from ottla.formats.serdes import Serde
 from ottla.services.errors import is_bad_record
 from ottla.sql.errors import SqlError
+from ottla.sql.formats.envelopes import key_without_schema
+from ottla.sql.formats.layout import Layout
 from ottla.sql.formats.serdes import key_serde, value_serde
 from ottla.sql.plan.relation import Format
 
@@ -194,3 +196,22 @@ def test_the_advice_for_a_number_as_text_is_in_sql() -> None:
     with pytest.raises(ValueError, match=r"not 2: .* as text with KEY_FORMAT='JSON'$"):
         keys("KAFKA", "k INT").deserialize(b"42")
     assert list(keys("JSON", "k INT").deserialize(b"42")) == [42]
+
+
+@pytest.mark.parametrize(
+    ("format_name", "key", "hashed"),
+    [
+        ("AVRO", b"\0\0\0\0\x09\x0e", b"\x0e"),
+        (
+            "JSON",
+            b'{"schema": {"type": "struct", "fields": [{"type": "int32", "field": "id"}]}, "payload": {"id": 7}}',
+            b"\x91\x07",
+        ),
+        ("JSON", b'{"id": 7}', b'{"id": 7}'),
+    ],
+)
+def test_the_bytes_by_which_the_state_of_a_debezium_table_is_partitioned(
+    format_name: str, key: bytes, hashed: bytes
+) -> None:
+    layout = Layout("key", tuple(columns_of("id BIGINT")), Format(format_name, envelope="DEBEZIUM"))
+    assert key_without_schema(layout)(key) == hashed
