@@ -1,4 +1,7 @@
-"""A Debezium table has one row for each key, although a new key schema gives the key other bytes and partitions."""
+"""A new key schema gives a key other bytes and partitions. A Debezium table still has one row for it; others warn.
+
+Covers: streams/partitioning/key_schemas.
+"""
 
 import json
 from base64 import b64encode
@@ -10,8 +13,10 @@ import pytest
 
 from harness.processes import wait_until
 from harness.sql_server import Server
+from harness.streams import read_records, run, running, until
 from ottla.client.sync import Producer
 from ottla.formats.texts import TextSerializer
+from ottla.streams import App, Avro
 from ottla.testing import KafkaBroker
 
 pytestmark = pytest.mark.timeout(240)
@@ -24,9 +29,9 @@ DECIMAL = {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "pa
 def server(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Server]:
     with KafkaBroker() as broker:
         log = tmp_path_factory.mktemp("sql") / "stderr"
-        running = Server(broker.bootstrap_servers, broker.schema_registry_url, log)
-        yield running
-        assert running.stop() == 0
+        started = Server(broker.bootstrap_servers, broker.schema_registry_url, log)
+        yield started
+        assert started.stop() == 0
 
 
 def json_keys(field: dict[str, Any], convert: Callable[[int], Any] = int) -> WriteKey:
@@ -86,3 +91,66 @@ def test_queries_follow_the_rows_through_new_key_schemas(server: Server, name: s
     all_keys = ", ".join(map(str, range(40)))
     for source in (f"T_{name}", f"STORED_{name}", f"STORED_{name} WHERE id IN ({all_keys})"):
         expect(f"SELECT * FROM {source}", sorted(map(list, rows.items())))
+    assert server.query(f"LIVE_{name}")["warnings"] == []
+
+
+def send_keys(server: Server, topic: str, kind: str) -> None:
+    write_key = avro_keys(server, topic, kind)
+    with Producer(server.bootstrap) as producer:
+        for key in range(20):
+            producer.send_soon(topic, b'{"n": 1}', key=write_key(key))
+
+
+def test_a_query_warns_of_a_second_key_schema_that_arrives_after_a_restart(server: Server) -> None:
+    def wait_for_count(name: str, rows: int) -> None:
+        wait_until(lambda: server.rows(f"SELECT n FROM {name}_N;") == [[rows]], seconds=60, what=f"{rows} in {name}")
+
+    partitions = {"SPLIT": 3, "WHOLE": 1}
+    for name, count in partitions.items():
+        server.create_topic(name, partitions=count)
+        send_keys(server, name, "int")
+        server.run(f"""
+            CREATE TABLE {name} (k STRUCT<id BIGINT> PRIMARY KEY, n INT)
+                WITH (KAFKA_TOPIC='{name}', KEY_FORMAT='AVRO', VALUE_FORMAT='JSON');
+            CREATE TABLE {name}_N AS SELECT 1 AS one, SUM(n) AS n FROM {name} GROUP BY 1;
+        """)
+        wait_for_count(name, 20)
+        assert server.query(f"{name}_N")["warnings"] == []
+
+    assert server.stop() == 0
+    for name in partitions:
+        send_keys(server, name, "long")
+        with Producer(server.bootstrap) as producer:
+            producer.send(name, b'{"n": 1}', key=avro_keys(server, name, "long")(20))
+    server.start()
+    wait_until(lambda: server.query("SPLIT_N")["warnings"], seconds=60, what="the warning")
+    (warning,) = server.query("SPLIT_N")["warnings"]
+    assert warning["message"].startswith("the keys of SPLIT have several schemas")
+    wait_for_count("WHOLE", 21)
+    assert server.query("WHOLE_N")["warnings"] == []
+
+
+@pytest.mark.parametrize("repartitions", [False, True])
+def test_an_application_warns_of_several_key_schemas_unless_it_repartitions(server: Server, repartitions: bool) -> None:
+    topic = f"visits-{repartitions}"
+    for name in (topic, f"{topic}-out"):
+        server.create_topic(name, partitions=3)
+    for kind in ("int", "long"):
+        send_keys(server, topic, kind)
+    app = App(topic, server.bootstrap)
+    schema = json.dumps({"type": "record", "name": "Key", "fields": [{"name": "id", "type": "long"}]})
+    visits = app.stream(topic, key=Avro(registry=server.registry, schema=schema))
+    if repartitions:
+        visits = visits.repartition(name="keys")
+    counts = visits.group_by_key().count(name="counts").to_stream()
+    counts.filter(lambda count: count == 2).to(f"{topic}-out", value=int)
+
+    async def main() -> None:
+        async with running(app) as worker:
+            if repartitions:
+                assert len(await read_records(server.bootstrap, f"{topic}-out", 20)) == 20
+                assert worker.inspector.warnings() == []
+            else:
+                await until(lambda: f"the keys of {topic} have several schemas" in str(worker.inspector.warnings()))
+
+    run(main())

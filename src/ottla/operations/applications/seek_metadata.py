@@ -39,6 +39,7 @@ FIELDS: Final = {
     Scope.STATE: (
         "key-placement",
         "split-keys",
+        "key-schema",
         "end",
         "sequence",
         "arrivals",

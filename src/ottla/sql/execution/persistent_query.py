@@ -145,7 +145,7 @@ class RunningQuery:
             return losses
         health = self._worker.inspector.health
         split_keys = [self._with_recovery(split_keys_problem(health.split_inputs))] if health.split_inputs else []
-        return replace(losses, warnings=(*losses.warnings, *split_keys))
+        return replace(losses, warnings=(*losses.warnings, *split_keys, *health.key_schemas.warnings()))
 
     @property
     def upstream_warnings(self) -> tuple[str, ...]:

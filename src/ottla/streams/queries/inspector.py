@@ -116,6 +116,7 @@ class Inspector(Struct, kw_only=True):
         """Return why results may be wrong although no record was dropped."""
         split_inputs = self.health.split_inputs
         warnings = [split_keys_warning(self.topology.name, split_inputs)] if split_inputs else []
+        warnings += self.health.key_schemas.warnings()
         warnings += self.tasks.ordering.warnings()
         warnings += list(self.health.upstream_warnings.values())
         warnings += filter(None, [self.health.hold_warning])

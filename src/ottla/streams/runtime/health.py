@@ -3,9 +3,11 @@
 import time
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
+from typing import Final
 
 from ottla.runtime.logging import get_logger
 from ottla.services.errors import describe
+from ottla.streams.partitioning.key_schemas import KeySchemas
 from ottla.streams.queries.status import RetriableError
 from ottla.streams.task import wall_clock_ms
 
@@ -35,6 +37,7 @@ class Health:
         """Why the offsets of upstream tasks cannot be looked up, so that watermarks stand still."""
         self.split_inputs: frozenset[str] = frozenset()
         """The inputs that have equal keys in different partitions, and cannot be repartitioned any more."""
+        self.key_schemas: Final = KeySchemas()
         self.step_began: float | None = None
         """When the tasks were called, on the monotonic clock, as long as they have not returned."""
         self.upstream_warnings: dict[str, str] = {}

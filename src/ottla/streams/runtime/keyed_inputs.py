@@ -105,6 +105,8 @@ class KeyedInputs:
             if not existing.keys() >= part.sources.keys():
                 continue  # The worker reports that next.
             count = part.partition_count(existing)
+            for topic in part.keyed_topics if count > 1 else ():
+                self._health.key_schemas.watch(part.sources[topic])
             placements = {topic: Placement(source, count, self._partitioner) for topic, source in part.sources.items()}
             direct = _DirectPart(count=count, placements={topic: placements[topic] for topic in part.keyed_topics})
             if await self._must_repartition(admin, part, direct, existing):
@@ -125,6 +127,9 @@ class KeyedInputs:
         elif placement.has_misplaced(partition, keys):
             self._misplaced.add(topic)
             self.is_outdated = True
+
+    def on_task_started(self, processor_metadata: Mapping[str, int]) -> None:
+        self._health.key_schemas.restore(processor_metadata)
 
     def metadata_for(self, topics: Collection[str]) -> dict[str, int]:
         """Return the entries that a task with these inputs adds to its processor metadata."""

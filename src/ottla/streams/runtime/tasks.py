@@ -187,6 +187,7 @@ class AssignedTasks:
         )
         processor_metadata = await self._handed_over(task_id, offsets.keys(), processor_metadata)
         processor_metadata = await self._recovered(task_id, offsets, processor_metadata)
+        self._keyed_inputs.on_task_started(processor_metadata)
         ordering = self.ordering.for_start(self._parts[task_id[0]], processor_metadata)
         # A seek may leave offsets without metadata. Only from offset 0 is everything written again, in order.
         has_progress = any(found.offset or found.metadata for found in offsets.values())

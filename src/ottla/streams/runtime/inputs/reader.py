@@ -48,6 +48,8 @@ class Reader:
         self._keyed_inputs.observe(batch.topic, batch.partition, records.keys)
         if intake is not None:
             intake.task.add(records)
+            key_schemas = self._health.key_schemas.observe(batch.topic, records.keys, records.headers)
+            intake.task.processor_metadata.update(key_schemas)
             if self._health.split_inputs:
                 intake.task.processor_metadata.update(self._keyed_inputs.metadata_for([batch.topic]))
 
