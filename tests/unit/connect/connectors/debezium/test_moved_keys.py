@@ -105,3 +105,20 @@ def test_the_status_names_a_group_that_is_behind_and_only_that_one_and_the_sinks
     repair.step()
     assert repair.progress == []
     assert bool(queue.pending) == (remedy == "start its consumers")
+
+
+def test_later_sinks_give_the_source_a_status_only_while_their_groups_are_hidden(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    clock = Mock(**{"monotonic.side_effect": count(step=60)})
+    monkeypatch.setattr("ottla.connect.connectors.debezium.repairs.moved_keys.time", clock)
+    queue = SnapshotQueue(Mock(**{"offsets.return_value": []}), "shop")
+    topics = Mock(**{"extent.return_value": TopicExtent(topic_id="", starts={}, ends=ENDS)})
+    repair = MovedKeysRepair(topics, queue)
+    repair.watch(TABLE, MovedKeys("t", ENDS, ("a",), only_sinks=True))
+    topics.group_offsets.side_effect = KafkaError(ErrorCode.GROUP_AUTHORIZATION_FAILED, "no ACL")
+    repair.step()
+    assert "no ACL" in str(repair.progress)
+    topics.group_offsets.side_effect = lambda *_, **__: {"connect-abandoned": BEHIND}
+    repair.step()
+    assert (repair.progress, queue.stale, list(queue.moved_keys)) == ([], {}, [TABLE])

@@ -38,16 +38,25 @@ class MovedKeysRepair:
         self._next_check = 0.0
         self._lagging: dict[TableId, list[str]] = {}
         """The groups that were behind at the last check."""
+        self._refusal: str | None = None
+        """Why the last check could not look for later sinks."""
 
     @property
     def progress(self) -> list[str]:
-        """Which tables wait for which groups."""
-        return [
-            f"the keys of {table} have moved, so its rows are emitted again when the group {groups[0]} has caught up: "
-            "start its consumers, or delete the group"
-            for table, groups in self._lagging.items()
-            if groups and table in self._queue.moved_keys
-        ]
+        """Which tables wait for which groups. A later sink that is behind has a status of its own."""
+        found = []
+        for table, moved in self._queue.moved_keys.items():
+            if moved.only_sinks and self._refusal is not None:
+                found.append(
+                    f"the keys of {table} have moved, so a new sink needs its rows again, but the consumer groups "
+                    f"cannot be described ({self._refusal})"
+                )
+            elif not moved.only_sinks and (groups := self._lagging.get(table)):
+                found.append(
+                    f"the keys of {table} have moved, so its rows are emitted again when the group {groups[0]} has "
+                    "caught up: start its consumers, or delete the group"
+                )
+        return found
 
     def watch(self, table: TableId, moved: MovedKeys) -> None:
         self._update(table, moved)
@@ -75,9 +84,12 @@ class MovedKeysRepair:
         except KafkaError as error:
             _log.warning("the consumer groups cannot be described", reason=str(error))
             if not error.retriable:
-                for table in due:
-                    self._leave_to_operator(table, error)
+                self._refusal = str(error)
+                for table, moved in due.items():
+                    if not moved.only_sinks:
+                        self._leave_to_operator(table, error)
             return
+        self._refusal = None
         for table, moved in due.items():
             self._lagging[table] = lagging_groups(moved, groups)
             caught_up, remaining = after_commits(moved, groups)
