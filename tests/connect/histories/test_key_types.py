@@ -39,7 +39,7 @@ CHANGES = {
     "time": ("time(6)", "time(3)", "make_time(nr, 0, 0)"),
     "enum": ("label", "text", "nr::text::label"),
 }
-IN_CI = {(target, change) for target in ("postgresql", "iceberg") for change in ("scale", "whole decimal")}
+IN_CI = {*itertools.product(("postgresql", "iceberg"), ("scale", "whole decimal")), ("elasticsearch", "timestamp")}
 CASES = [
     pytest.param(*case, marks=() if case in IN_CI else pytest.mark.soak) for case in itertools.product(TARGETS, CHANGES)
 ]
@@ -51,6 +51,10 @@ class TopicsByPartition(MemoryTopics):
     def append(self, record: ProducerRecord) -> None:
         if not self.drops_records:
             super().append(record)
+
+    def compact(self) -> None:
+        last = {(record.partition, record.key): record for record in self._records[TOPIC]}
+        self._records[TOPIC] = [each for each in self._records[TOPIC] if last[each.partition, each.key] is each]
 
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
@@ -87,6 +91,12 @@ class Copy:
         for statement in statements:
             self.database.sql(statement)
             self.database.drain(self.source)
+
+    def change_without_backfill(self, key_type: str) -> None:
+        """Debezium's sources emit nothing for a new type."""
+        self.topics.drops_records = True
+        self.change(f"ALTER TABLE t ALTER id TYPE {key_type}")
+        self.topics.drops_records = False
 
     def consume(self) -> None:
         for _, partition in itertools.product(range(3), range(PARTITIONS)):
@@ -159,13 +169,50 @@ def test_deleted_rows_stay_deleted_if_the_source_has_no_backfills(
     copy.start(target, before, key)
     copy.consume()
     for number, key_type in enumerate((after, last), 1):
-        copy.topics.drops_records = True
-        copy.change(f"ALTER TABLE t ALTER id TYPE {key_type}")
-        copy.topics.drops_records = False
+        copy.change_without_backfill(key_type)
         for statement in (f"DELETE FROM t WHERE nr = {number}", "UPDATE t SET n = n + 1 WHERE nr > 10"):
             copy.change(statement)
             copy.consume()
             copy.assert_equal()
+
+
+@pytest.mark.parametrize("first", ["UPDATE t SET n = 1 WHERE nr = 1", "DELETE FROM t WHERE nr = 1"])
+@pytest.mark.parametrize(("target", "change"), [case for case in CASES if case.values[1] != "lower scale"])
+def test_later_records_find_the_rows_that_a_rebuild_has_converted(
+    copy: Copy, target: TargetName, change: str, first: str
+) -> None:
+    before, after, key = CHANGES[change]
+    copy.start(target, before, key)
+    copy.consume()
+    copy.change_without_backfill(after)
+    for statement in (first, "UPDATE t SET n = 2 WHERE nr > 10", "DELETE FROM t WHERE mod(nr, 3) = 0"):
+        copy.change(statement)
+        copy.consume()
+        copy.assert_equal()
+
+
+@pytest.mark.parametrize("target", ["postgresql", "iceberg", pytest.param("elasticsearch", marks=pytest.mark.soak)])
+def test_rounded_keys_without_a_backfill_need_a_snapshot_and_a_new_copy(copy: Copy, target: TargetName) -> None:
+    before, after, key = CHANGES["lower scale"]
+    copy.start(target, before, key)
+    copy.consume()
+    copy.change_without_backfill(after)
+    copy.change("UPDATE t SET n = 1")
+    copy.consume()
+    assert "20 rows whose key does not fit the key's new type" in str(copy.sink.waiting)
+    copy.target.drop("t")
+    copy.consume()
+    copy.assert_equal()
+
+
+@pytest.mark.parametrize("target", ["postgresql", "iceberg"])
+def test_the_deletes_of_rounded_keys_may_be_all_that_compaction_has_left(copy: Copy, target: TargetName) -> None:
+    before, after, key = CHANGES["lower scale"]
+    copy.start(target, before, key)
+    copy.change(f"ALTER TABLE t ALTER id TYPE {after}")
+    copy.topics.compact()
+    copy.consume()
+    copy.assert_equal()
 
 
 def test_a_rebuild_takes_the_newest_record_of_a_key_that_is_in_two_partitions(copy: Copy) -> None:

@@ -6,19 +6,16 @@ The file has no name, so a kill leaves nothing behind.
 import pickle
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator, Sequence
-from decimal import Decimal
 from functools import lru_cache
 from itertools import count
 from typing import Any, Final, NamedTuple
 
 from msgspec.structs import replace
 
-from ottla.connect.api import DataType
+from ottla.connect.connectors.changes.rebuilding.notations import key_writer
 from ottla.connect.connectors.changes.rebuilding.plan import Usage, Version
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
-from ottla.formats.types.debezium import NANOSECONDS, logical_type
-from ottla.formats.types.model import INTEGER_BITS
 
 _SCHEMA: Final = """
 PRAGMA journal_mode = OFF;
@@ -178,7 +175,7 @@ class LatestRows:
             if start.timestamp <= timestamp:
                 continue
             pairs = zip(latest.version.fields, latest.values, strict=True)
-            row = {field.name: _key_writer(field.type)(value) for field, value in pairs if field.name in start.names}
+            row = {field.name: key_writer(field.type)(value) for field, value in pairs if field.name in start.names}
             if all(name in row for name in start.names):
                 identity = _identity(key_number, (row[name] for name in start.names))
                 query = "SELECT 1 FROM latest WHERE identity = ? AND topic = ? AND timestamp > ?"
@@ -194,7 +191,7 @@ class LatestRows:
         return _Form(
             version=version,
             key_number=self._key_numbers.setdefault(version.key, len(self._key_numbers)),
-            key_writers={position: _key_writer(fields[position].type) for position in key_positions},
+            key_writers={position: key_writer(fields[position].type) for position in key_positions},
             placeholders=[(index, found) for index, found in forms[layout.key_size :] if found],
         )
 
@@ -235,20 +232,6 @@ class LatestRows:
 
 def _identity(key_number: int, texts: Iterable[str]) -> bytes:
     return _encoded(f"{key_number}:{','.join(texts)}")
-
-
-@lru_cache(LAYOUTS_MAX)
-def _key_writer(field: DataType) -> Callable[[Any], str]:
-    """Return how to write a key's values without their scale or unit, so that a row is found under a later key."""
-    logical, _ = logical_type(field) or (field, None)
-    if field.kind in INTEGER_BITS and logical.kind in ("time", "timestamp"):
-        return lambda value: repr(value and value * NANOSECONDS[logical.unit])
-    return _without_scale if field.kind == "decimal" and field.scale is not None else repr
-
-
-def _without_scale(value: Any) -> str:
-    text = f"{value:f}" if isinstance(value, Decimal) else repr(value)
-    return text.rstrip("0").removesuffix(".") if "." in text else text
 
 
 def _encoded(identity: str) -> bytes:

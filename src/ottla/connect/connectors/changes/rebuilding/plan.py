@@ -6,7 +6,7 @@ sources replace those in a backfill. Debezium's do not, so outdated rows are con
 """
 
 from collections.abc import Sequence
-from typing import Final, Literal
+from typing import Any, Final, Literal
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -14,7 +14,9 @@ from msgspec.structs import replace
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
 from ottla.connect.connectors.changes.families import differ, family_of, type_of
+from ottla.connect.connectors.changes.rebuilding.notations import key_converter
 from ottla.connect.connectors.changes.rows import Layout
+from ottla.formats.types.conversion import Convert
 
 _REMEDY: Final = f"{SNAPSHOT_REMEDY}, and if this message remains, rename or drop the copy"
 SNAPSHOT_SECONDS: Final = 10.0
@@ -54,6 +56,18 @@ class Source(Struct, frozen=True, kw_only=True):
     layout: Layout
     positions: tuple[int, ...]
     """For each field of the layout, its position in the version."""
+    key_converters: dict[int, Convert]
+    """By position in the layout, for the key fields that the version has in another notation."""
+
+    def row(self, values: Sequence[Any]) -> list[Any] | None:
+        """Return a record's values for the layout, or None if the table's notation would round its key."""
+        row = [values[position] for position in self.positions]
+        try:
+            for position, convert in self.key_converters.items():
+                row[position] = convert(row[position])
+        except ValueError:
+            return None
+        return row
 
 
 class Plan(Struct, frozen=True):
@@ -110,6 +124,10 @@ def obstacle(plan: Plan, *, unknown_rows: int, is_forced: bool, seconds_without_
     return lost_rows(unknown_rows) if unknown_rows else None
 
 
+def rounded_keys(count: int) -> str:
+    return f"the topic has {_rows(count)} whose key does not fit the key's new type: {_REMEDY}"
+
+
 def lost_rows(count: int) -> Obstacle:
     remedy = f"{SNAPSHOT_REMEDY}, and if this message remains, delete those rows, or rename the copy"
     return Obstacle(
@@ -142,9 +160,14 @@ def _source(usage: Usage, newest: Version, families: dict[str, str], unreliable:
         fit = "convertible"
     positions = [names.index(name) for name in key] + [index for index, name in enumerate(names) if name not in key]
     fields = [version.fields[position] for position in positions]
+    converters = {}
+    for position, new in enumerate(() if fit == "without key" else newest.fields[: newest.key_size]):
+        if convert := key_converter(fields[position].type, new.type):
+            converters[position] = convert
+            fields[position] = new
     fields = [_without_default(field) if field.name in unreliable else field for field in fields]
     layout = Layout(tuple(fields), len(key), is_captured=True, is_outdated=fit != "current")
-    return Source(fit=fit, count=usage.count, layout=layout, positions=tuple(positions))
+    return Source(fit=fit, count=usage.count, layout=layout, positions=tuple(positions), key_converters=converters)
 
 
 def _differs(field: Field, families: dict[str, str]) -> bool:

@@ -3,7 +3,7 @@
 import time
 from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -13,7 +13,15 @@ from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.events import read_event
 from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.latest_rows import Latest, LatestRows
-from ottla.connect.connectors.changes.rebuilding.plan import Plan, lost_rows, obstacle, plan_for
+from ottla.connect.connectors.changes.rebuilding.plan import (
+    Plan,
+    Source,
+    Version,
+    lost_rows,
+    obstacle,
+    plan_for,
+    rounded_keys,
+)
 from ottla.connect.connectors.changes.rebuilding.routes import ReadChanges
 from ottla.connect.connectors.changes.rows import Change
 from ottla.connect.connectors.changes.unchanged import Placeholders
@@ -90,6 +98,8 @@ class Rebuild:
         self._extents: dict[str, TopicExtent] = {}
         self._positions: dict[str, dict[int, int]] = {}
         self._read_count = 0
+        self._rounded_count = 0
+        """The rows that the last load has left out, because the table's notation would round their keys."""
         self._has_old_keys = False
         """The table whose keys were read at the start still exists."""
         self._next_key_check = 0.0
@@ -131,16 +141,17 @@ class Rebuild:
             plan = plan_for(self._rows.usages())
             if not (plan.sources or exists):
                 return
+            is_forced = self.is_forced or not exists
             found = obstacle(
                 plan,
                 unknown_rows=self._rows.unknown_count,
-                is_forced=self.is_forced or not exists,
+                is_forced=is_forced,
                 seconds_without_snapshot=time.monotonic() - self._snapshot_time,
             )
             if found is not None:
                 yield from self._wait(found.reason, is_blocked=found.is_lasting)
                 yield from self._review_unknown_rows()
-            elif (yield from self._try_load(plan)) and (yield from self._try_swap()):
+            elif (yield from self._try_load(plan, is_forced=is_forced)) and (yield from self._try_swap()):
                 return
 
     def _check(self) -> Steps:
@@ -222,20 +233,26 @@ class Rebuild:
         if not self.is_blocked:
             self._report(f"read {self._read_count} records")
 
-    def _try_load(self, plan: Plan) -> Generator[bool, None, bool]:
+    def _try_load(self, plan: Plan, *, is_forced: bool) -> Generator[bool, None, bool]:
         """Return False after waiting, if a row cannot be written. A later record may replace it."""
         start = time.monotonic()
         versions = [version for version, source in plan.sources.items() if source.fit != "without key"]
         has_other_keys = len({version.key for version in versions}) > 1
-        samples = self._changes(plan, [self._rows.samples[version] for version in versions])
+        samples = self._samples(plan, versions)
         batches = self._rows.batches(versions, is_ordered=has_other_keys)
         total = sum(plan.sources[version].count for version in versions)
+        self._rounded_count = 0
         try:
             yield from self._target.load(samples, self._counted(plan, batches, total))
+            problem = rounded_keys(self._rounded_count) if self._rounded_count and not is_forced else None
         except TableError as error:
+            problem = error.reason
+        if problem is not None:
             seconds = max(self._given.backoff_seconds, (time.monotonic() - start) / _LOAD_SHARE)
-            yield from self._wait(error.reason, seconds)
+            yield from self._wait(problem, seconds)
             return False
+        if self._rounded_count:
+            self._given.context.dropped("rows whose key does not fit its new type", self._rounded_count)
         if without_key := plan.count("without key"):
             self._given.context.dropped("rows without the columns of their table's new key", without_key)
         return True
@@ -245,16 +262,30 @@ class Rebuild:
         for batch in batches:
             loaded += len(batch)
             self._report(f"loaded {loaded} of {total} rows")
-            yield self._changes(plan, batch)
+            changes = []
+            for latest in batch:
+                source = plan.sources[latest.version]
+                if (row := source.row(latest.values)) is not None:
+                    changes.append(self._change(latest, source, row))
+                elif not latest.version.is_delete:
+                    self._rounded_count += 1
+            yield changes
 
-    def _changes(self, plan: Plan, batch: Sequence[Latest]) -> list[Change]:
-        changes = []
-        for version, values, topic, partition, offset in batch:
+    def _samples(self, plan: Plan, versions: Sequence[Version]) -> list[Change]:
+        """Return a change of each version. One whose key would be rounded has the key of the first."""
+        samples: list[Change] = []
+        for version in versions:
+            latest = self._rows.samples[version]
             source = plan.sources[version]
-            record = SinkRecord(topic=topic, value=None, partition=partition, offset=offset)
-            row = [values[position] for position in source.positions]
-            changes.append(Change(record, self._table, "delete" if version.is_delete else "upsert", source.layout, row))
-        return changes
+            if (row := source.row(latest.values)) is None:
+                size = source.layout.key_size
+                row = [*samples[0].values[:size], *(latest.values[position] for position in source.positions[size:])]
+            samples.append(self._change(latest, source, row))
+        return samples
+
+    def _change(self, latest: Latest, source: Source, row: list[Any]) -> Change:
+        record = SinkRecord(topic=latest.topic, value=None, partition=latest.partition, offset=latest.offset)
+        return Change(record, self._table, "delete" if latest.version.is_delete else "upsert", source.layout, row)
 
     def _try_swap(self) -> Generator[bool, None, bool]:
         """Return False if the old table has got rows meanwhile that the new one lacks."""

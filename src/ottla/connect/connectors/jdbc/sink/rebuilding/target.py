@@ -3,7 +3,6 @@
 from collections.abc import Callable, Generator, Iterable, Iterator, Mapping, Sequence
 from contextlib import closing, suppress
 from functools import lru_cache
-from itertools import groupby
 from typing import Final
 
 from msgspec import Struct
@@ -102,9 +101,7 @@ class TableTarget:
                 session = Session(self._database, self._options, store)
                 session.prepare(_for_table(name, samples))
                 for batch in batches:
-                    # One write applies its deletes first, and would not see that 1.00 is the key of the row 1.0.
-                    for _, run in groupby(batch, lambda each: each.action == "delete" and each.layout.is_outdated):
-                        session.write(_for_table(name, list(run)), self._reject)
+                    session.write(_for_table(name, batch), self._reject)
                     yield False
                 if store.counts():
                     raise TableError(self._table, "the topic has different keys that the table takes for the same")

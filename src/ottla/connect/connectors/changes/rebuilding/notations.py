@@ -1,0 +1,90 @@
+"""The value of a key apart from its notation: 1 and 1.00 are one number, and 1 ms is 1000 µs. The rules are pure.
+
+A rebuild writes the keys of outdated records in the table's notation, so that later records find their rows.
+"""
+
+from collections.abc import Callable
+from decimal import Decimal
+from fractions import Fraction
+from functools import lru_cache
+from operator import index
+from typing import Any, NamedTuple
+
+from ottla.connect.api import DataType
+from ottla.connect.connectors.changes.families import family_of, type_of
+from ottla.connect.connectors.changes.rows import LAYOUTS_MAX
+from ottla.formats.types.conversion import Convert
+from ottla.formats.types.debezium import NANOSECONDS, VARIABLE_SCALE_DECIMAL, logical_type
+from ottla.formats.types.model import INTEGER_BITS
+from ottla.formats.values.decimals import DIGITS_MAX, unscaled_bytes
+
+
+class _Notation(NamedTuple):
+    read: Callable[[Any], Fraction | int]
+    write: Callable[[Fraction], Any]
+    """Raises ``ValueError`` for a number that it would have to round."""
+
+
+def key_converter(old: DataType, new: DataType) -> Convert | None:
+    """Return the function that writes a key's value in another notation of its family, or None if none is needed.
+
+    The function raises ``ValueError`` if that notation cannot hold the value.
+    """
+    source = _notation(old)
+    target = _notation(new)
+    if source is None or target is None or family_of(old) != family_of(new):
+        return None
+    if type_of(old, is_key=True) == type_of(new, is_key=True):
+        return None
+    return lambda value: None if value is None else target.write(Fraction(source.read(value)))
+
+
+@lru_cache(LAYOUTS_MAX)
+def key_writer(field: DataType) -> Callable[[Any], str]:
+    """Return the function that gives a key's value the same text in all notations."""
+    notation = _notation(field)
+    if notation is None:
+        return repr
+
+    def write(value: Any) -> str:
+        try:
+            number = notation.read(value)
+        except (TypeError, ValueError):
+            return repr(value)
+        return f"{number.numerator:x}/{number.denominator:x}"  # Python limits the length of decimal text.
+
+    return write
+
+
+def _notation(field: DataType) -> _Notation | None:
+    logical, convert = logical_type(field) or (field, None)
+    if field.name == VARIABLE_SCALE_DECIMAL and convert is not None:
+        return _Notation(lambda value: _fraction(convert(value)), _with_variable_scale)
+    if field.kind == "decimal" and (scale := field.scale) is not None and abs(scale) <= DIGITS_MAX:
+        return _Notation(_fraction, lambda number: Decimal(f"{_whole(number * Fraction(10) ** scale)}e{-scale}"))
+    if field.kind not in INTEGER_BITS:
+        return None
+    unit = NANOSECONDS[logical.unit] if logical.kind in ("time", "timestamp") else 1
+    return _Notation(lambda value: index(value) * unit, lambda number: _whole(number / unit))
+
+
+def _fraction(value: Decimal) -> Fraction:
+    exponent = Decimal(value).as_tuple().exponent
+    if not isinstance(exponent, int) or abs(exponent) > DIGITS_MAX:
+        raise ValueError("the key is not a number within the supported scales")
+    return Fraction(value)
+
+
+def _whole(number: Fraction) -> int:
+    if number.denominator != 1:
+        raise ValueError("the key would be rounded")
+    return number.numerator
+
+
+def _with_variable_scale(number: Fraction) -> dict[str, Any]:
+    """Like Debezium, write no trailing zeros after the point."""
+    scale = 0
+    while number.denominator != 1:
+        number *= 10
+        scale += 1
+    return {"scale": scale, "value": unscaled_bytes(number.numerator)}
