@@ -108,6 +108,8 @@ def test_a_query_warns_of_a_second_key_schema_that_arrives_after_a_restart(serve
     partitions = {"SPLIT": 3, "WHOLE": 1}
     for name, count in partitions.items():
         server.create_topic(name, partitions=count)
+        with Producer(server.bootstrap) as producer:
+            producer.send(name, b'{"n": 1}', key=(5).to_bytes(8))
         send_keys(server, name, "int")
         server.run(f"""
             CREATE TABLE {name} (k STRUCT<id BIGINT> PRIMARY KEY, n INT)

@@ -58,7 +58,8 @@ class KeySchemas:
             return {}
         for prefix, key in {key[:FRAME_BYTES]: key for key in keys if key}.items():
             (hashed,) = partition_keys(watched.source.key, [key]) or [key]
-            if may_have_prefix(key) and hashed is not None and hashed.startswith(prefix):
+            # No schema has the id 0, with which most binary numbers begin.
+            if may_have_prefix(key) and any(prefix) and hashed is not None and hashed.startswith(prefix):
                 watched.add([unframe(key)[0]])
         return {f"{watched.checksum}.{schema_id}{_FIELD}": 1 for schema_id in watched.ids}
 
