@@ -5,6 +5,8 @@ from typing import Any, Final, NamedTuple
 
 import psycopg
 from psycopg import sql
+from psycopg.abc import AdaptContext, Buffer
+from psycopg.adapt import Loader
 
 from ottla.connect.connectors.databases.model import (
     Column,
@@ -109,6 +111,22 @@ class _Type(NamedTuple):
     has_default: bool
 
 
+class _TemporalLoader(Loader):
+    """Returns the text of a date or time that Python's types cannot hold, such as infinity."""
+
+    def __init__(self, oid: int, context: AdaptContext | None = None) -> None:
+        super().__init__(oid, context)
+        default = psycopg.adapters.get_loader(oid, self.format)
+        assert default is not None
+        self._default = default(oid, context)
+
+    def load(self, data: Buffer) -> Any:
+        try:
+            return self._default.load(data)
+        except psycopg.DataError:
+            return bytes(data).decode()
+
+
 class Postgres:
     """Implements ``Database``."""
 
@@ -120,6 +138,8 @@ class Postgres:
         keywords: dict[str, Any] = _DEFAULTS | options | {"client_encoding": "UTF8"}
         # A prepared statement would fail when its table changes, and behind PgBouncer.
         self.connection = psycopg.connect(autocommit=True, prepare_threshold=None, **keywords)
+        for name in ("date", "time", "timetz", "timestamp", "timestamptz"):
+            self.connection.adapters.register_loader(name, _TemporalLoader)
         self.name = self.connection.info.dbname
         self._types: dict[int, _Type] = {}
         try:
