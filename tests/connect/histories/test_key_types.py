@@ -27,6 +27,7 @@ from ottla.connect.testing import MemoryTopics, SinkTester
 
 TOPIC = "shop.public.t"
 PARTITIONS = 3
+INFINITE_KEYS = "CASE nr WHEN 18 THEN '-infinity' WHEN 20 THEN 'infinity' ELSE to_timestamp(nr) END"
 # The key's first type, its second one, and its value in the row with the number `nr`.
 CHANGES = {
     "scale": ("numeric(9, 2)", "numeric(9, 3)", "nr"),
@@ -36,12 +37,20 @@ CHANGES = {
     "decimal": ("int", "numeric(12, 2)", "nr"),
     "integer": ("numeric(9, 0)", "bigint", "nr"),
     "timestamp": ("timestamp(3)", "timestamp(6)", "to_timestamp(nr)"),
+    "infinity": ("timestamp(6)", "timestamp(3)", INFINITE_KEYS),
+    "infinity in a finer unit": ("timestamp(3)", "timestamp(6)", INFINITE_KEYS),
     "time": ("time(6)", "time(3)", "make_time(nr, 0, 0)"),
     "enum": ("label", "text", "nr::text::label"),
 }
-IN_CI = {*itertools.product(("postgresql", "iceberg"), ("scale", "whole decimal")), ("elasticsearch", "timestamp")}
+IN_CI = {
+    *itertools.product(("postgresql", "iceberg"), ("scale", "whole decimal")),
+    ("postgresql", "infinity"),
+    ("elasticsearch", "timestamp"),
+}
 CASES = [
-    pytest.param(*case, marks=() if case in IN_CI else pytest.mark.soak) for case in itertools.product(TARGETS, CHANGES)
+    pytest.param(target, change, marks=() if (target, change) in IN_CI else pytest.mark.soak)
+    for target, change in itertools.product(TARGETS, CHANGES)
+    if "infinity" not in change or target in ("postgresql", "iceberg")  # The others have no such value.
 ]
 
 
@@ -115,7 +124,9 @@ class Copy:
 
     def assert_equal(self) -> None:
         assert not self.sink.waiting
-        copied = sorted((row["nr"], row["n"]) for row in self.target.rows("t"))
+        database = self.target.database  # Its driver cannot read an infinite key.
+        rows = self.target.rows("t") if database is None else database.sql("SELECT nr, n FROM t")
+        copied = sorted((row["nr"], row["n"]) for row in rows)
         assert copied == self.database.sql("SELECT nr, n FROM t ORDER BY nr")
 
 

@@ -28,6 +28,8 @@ NANOSECONDS: Final[Mapping[Unit, int]] = {"ms": 1_000_000, "us": 1000, "ns": 1}
 INFINITE_TIMESTAMP: Final = 9_223_372_036_825_200_000
 INFINITE_DATE: Final = 2_146_000_000
 """Debezium writes PostgreSQL's infinities as numbers of at least these magnitudes, in any unit."""
+INFINITE_MICROSECONDS: Final = {"infinity": 9_223_372_036_825_200_000_000, "-infinity": -9_223_372_036_832_400_000_000}
+"""The infinities that Debezium inherits from the JDBC driver, before they are limited to 64 bits."""
 _LOCAL_EPOCH: Final = EPOCH.replace(tzinfo=None)
 _DAY_MICROSECONDS: Final = 86_400_000_000
 

@@ -9,11 +9,11 @@ from typing import Final
 
 from ottla.connect.api import DataType
 from ottla.connect.connectors.debezium.value_types import Convert, ValueType, semantic
+from ottla.formats.types.debezium import INFINITE_MICROSECONDS
 
 DAY_MICROSECONDS: Final = 86_400_000_000
 INFINITE_DAYS: Final = {"infinity": 2_146_033_979, "-infinity": -2_147_472_691}
-INFINITE_MICROSECONDS: Final = {"infinity": 9_223_372_036_825_200_000_000, "-infinity": -9_223_372_036_832_400_000_000}
-"""These two have the numbers that Debezium inherits from the JDBC driver."""
+"""The numbers that Debezium inherits from the JDBC driver."""
 
 _EPOCH: Final = datetime(1970, 1, 1, tzinfo=UTC)
 _EPOCH_DAY: Final = _EPOCH.toordinal()

@@ -8,11 +8,11 @@ from typing import Final, NamedTuple
 from ottla.connect.connectors.debezium.temporal_types import (
     DAY_MICROSECONDS,
     INFINITE_DAYS,
-    INFINITE_MICROSECONDS,
     days_since_epoch,
     iso_time,
     iso_timestamp,
 )
+from ottla.formats.types.debezium import INFINITE_MICROSECONDS
 
 _EPOCH: Final = datetime(1970, 1, 1)  # noqa: DTZ001 - timestamps without a time zone are counted from it
 _EPOCH_DAY: Final = _EPOCH.toordinal()

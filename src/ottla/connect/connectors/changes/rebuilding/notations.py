@@ -14,7 +14,13 @@ from ottla.connect.api import DataType
 from ottla.connect.connectors.changes.families import family_of, type_of
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX
 from ottla.formats.types.conversion import Convert
-from ottla.formats.types.debezium import NANOSECONDS, VARIABLE_SCALE_DECIMAL, logical_type
+from ottla.formats.types.debezium import (
+    INFINITE_MICROSECONDS,
+    INFINITE_TIMESTAMP,
+    NANOSECONDS,
+    VARIABLE_SCALE_DECIMAL,
+    logical_type,
+)
 from ottla.formats.types.model import INTEGER_BITS
 from ottla.formats.values.decimals import DIGITS_MAX, unscaled_bytes
 
@@ -64,8 +70,23 @@ def _notation(field: DataType) -> _Notation | None:
         return _Notation(_fraction, lambda number: Decimal(f"{_whole(number * Fraction(10) ** scale)}e{-scale}"))
     if field.kind not in INTEGER_BITS:
         return None
-    unit = NANOSECONDS[logical.unit] if logical.kind in ("time", "timestamp") else 1
-    return _Notation(lambda value: index(value) * unit, lambda number: _whole(number / unit))
+    return _temporal(NANOSECONDS[logical.unit]) if logical.kind in ("time", "timestamp") else _Notation(index, _whole)
+
+
+def _temporal(unit_ns: int) -> _Notation:
+    """Return the notation of times in a unit. Each unit has its own numbers for the infinities."""
+
+    def read(value: int) -> int:
+        if abs(value) < INFINITE_TIMESTAMP:
+            return index(value) * unit_ns
+        return INFINITE_MICROSECONDS["infinity" if value > 0 else "-infinity"] * 1000
+
+    def write(nanoseconds: Fraction) -> int:
+        count = _whole(nanoseconds / unit_ns)
+        is_infinite = nanoseconds / 1000 in INFINITE_MICROSECONDS.values()
+        return max(-(2**63), min(count, 2**63 - 1)) if is_infinite else count
+
+    return _Notation(read, write)
 
 
 def _fraction(value: Decimal) -> Fraction:

@@ -243,13 +243,10 @@ class Rebuild:
         total = sum(plan.sources[version].count for version in versions)
         self._rounded_count = 0
         try:
-            yield from self._target.load(samples, self._counted(plan, batches, total))
-            problem = rounded_keys(self._rounded_count) if self._rounded_count and not is_forced else None
+            yield from self._target.load(samples, self._counted(plan, batches, total, is_forced=is_forced))
         except TableError as error:
-            problem = error.reason
-        if problem is not None:
             seconds = max(self._given.backoff_seconds, (time.monotonic() - start) / _LOAD_SHARE)
-            yield from self._wait(problem, seconds)
+            yield from self._wait(error.reason, seconds)
             return False
         if self._rounded_count:
             self._given.context.dropped("rows whose key does not fit its new type", self._rounded_count)
@@ -257,7 +254,9 @@ class Rebuild:
             self._given.context.dropped("rows without the columns of their table's new key", without_key)
         return True
 
-    def _counted(self, plan: Plan, batches: Iterable[Sequence[Latest]], total: int) -> Iterator[list[Change]]:
+    def _counted(
+        self, plan: Plan, batches: Iterable[Sequence[Latest]], total: int, *, is_forced: bool
+    ) -> Iterator[list[Change]]:
         loaded = 0
         for batch in batches:
             loaded += len(batch)
@@ -270,6 +269,8 @@ class Rebuild:
                 elif not latest.version.is_delete:
                     self._rounded_count += 1
             yield changes
+        if self._rounded_count and not is_forced:
+            raise TableError(self._table, rounded_keys(self._rounded_count))
 
     def _samples(self, plan: Plan, versions: Sequence[Version]) -> list[Change]:
         """Return a change of each version. One whose key would be rounded has the key of the first."""
