@@ -156,3 +156,30 @@ def test_an_application_warns_of_several_key_schemas_unless_it_repartitions(serv
                 await until(lambda: f"the keys of {topic} have several schemas" in str(worker.inspector.warnings()))
 
     run(main())
+
+
+@pytest.mark.parametrize(
+    ("name", "semantic", "keys"),
+    [
+        ("ZONED", ("string", "ZonedTimestamp"), ["2026-01-01T00:00:00.000001Z", "2026-01-01T00:00:00.000002Z"]),
+        ("MICRO", ("int64", "MicroTimestamp"), [1001, 1002]),
+    ],
+)
+def test_a_query_warns_of_keys_that_differ_in_microseconds(
+    server: Server, name: str, semantic: tuple[str, str], keys: list[Any]
+) -> None:
+    write_key = json_keys({"type": semantic[0], "name": f"io.debezium.time.{semantic[1]}"}, keys.__getitem__)
+    server.create_topic(name, partitions=1)
+    with Producer(server.bootstrap) as producer:
+        for index in range(len(keys)):
+            producer.send(name, b'{"op": "c", "after": {"n": 1}}', key=write_key(index))
+    for key_type in ("TIMESTAMP", "STRING"):
+        table = f"{name}_{key_type}"
+        server.run(f"""
+            CREATE TABLE {table} (id {key_type} PRIMARY KEY, n INT) WITH (KAFKA_TOPIC='{name}', ENVELOPE='DEBEZIUM');
+            CREATE TABLE {table}_N AS SELECT n, COUNT(*) AS total FROM {table} GROUP BY n;
+        """)
+    advice = "different keys can count as one: declare a STRING"
+    wait_until(lambda: advice in str(server.query(f"{name}_TIMESTAMP_N")["warnings"]), seconds=60, what="the warning")
+    wait_until(lambda: server.rows(f"SELECT total FROM {name}_STRING_N;") == [[2]], seconds=60, what="both rows")
+    assert server.query(f"{name}_STRING_N")["warnings"] == []

@@ -3,6 +3,7 @@
 Field names match in their own case first, then in any. Numbers may be strings, and anything may be read as a string.
 A number that is out of its column's range is an error, where Java would wrap it. In an integer column it loses its
 fraction, as in Java, and ``on_fraction`` is told; without one that is an error too. A decimal is never rounded.
+It is also told if a key loses digits in a time or a double, because different keys then become one.
 """
 
 import re
@@ -32,6 +33,7 @@ TAG: Final = "TYPE"
 """The column that takes a ``Branch.tag``, in upper case."""
 _INTEGER: Final = re.compile(r"\s*[-+]?[0-9]+\s*")
 _NUMBER: Final = re.compile(r"\s*[-+]?[0-9]+(?:\.[0-9]*)?\s*")
+_SECONDS_FRACTION: Final = re.compile(r"[.,]([0-9]+)")
 _DOUBLE: Final = re.compile(
     r"\s*([-+]?(?:NaN|Infinity|(?:[0-9]+(?:\.[0-9]*)?|\.[0-9]+)(?:[eE][-+]?[0-9]+)?))[dDfF]?\s*"
 )
@@ -52,11 +54,13 @@ class Microseconds(Struct, frozen=True):
     count: int
 
 
-def coercer(data_type: DataType, on_fraction: OnFraction | None) -> Convert:
+def coercer(data_type: DataType, on_fraction: OnFraction | None, *, is_key: bool = False) -> Convert:
     """Return the function that makes a type's value of a decoded one, or of None. It raises one of ``FAILURES``."""
     if data_type.kind == "struct":
-        return nullable(_struct(data_type, on_fraction))
+        return nullable(_struct(data_type, on_fraction, is_key=is_key))
     convert = _converter(data_type, on_fraction)
+    if is_key and on_fraction is not None and data_type.kind in ("time", "timestamp", "float64"):
+        convert = _reporting_rounded_keys(convert, data_type, on_fraction)
     return lambda value: None if value is None else convert(value.value if type(value) is Branch else value)
 
 
@@ -64,12 +68,14 @@ def row_coercer(
     columns: Sequence[Column], on_fraction: OnFraction | None, decode: Convert | None = None
 ) -> Callable[[Any], list[Any]]:
     """Return the function that makes a row of a record's fields, after ``decode`` of those that are columns."""
-    return _fields([(column.name, column.type) for column in columns], "column", decode, on_fraction)
+    fields = [(column.name, column.type) for column in columns]
+    return _fields(fields, "column", decode, on_fraction, is_key=all(column.role == "key" for column in columns))
 
 
 def column_coercer(column: Column, on_fraction: OnFraction | None) -> Convert:
     """Return ``coercer`` of a column's type, with errors that name the column."""
-    return naming(column, coercer(column.type, _within(f"column {column.name}", on_fraction)))
+    on_fraction = _within(f"column {column.name}", on_fraction)
+    return naming(column, coercer(column.type, on_fraction, is_key=column.role == "key"))
 
 
 def naming(column: Column, convert: Convert) -> Convert:
@@ -95,10 +101,16 @@ def _within(place: str, on_fraction: OnFraction | None) -> OnFraction | None:
 
 
 def _fields(
-    fields: Sequence[tuple[str, DataType]], noun: str, decode: Convert | None, on_fraction: OnFraction | None
+    fields: Sequence[tuple[str, DataType]],
+    noun: str,
+    decode: Convert | None,
+    on_fraction: OnFraction | None,
+    *,
+    is_key: bool,
 ) -> Callable[[Any], list[Any]]:
     steps = [
-        (name, name.upper(), coercer(data_type, _within(f"{noun} {name}", on_fraction))) for name, data_type in fields
+        (name, name.upper(), coercer(data_type, _within(f"{noun} {name}", on_fraction), is_key=is_key))
+        for name, data_type in fields
     ]
     upper_names = {upper for _, upper, _ in steps}
     tag_names = [name for name, data_type in fields if name.upper() == TAG and data_type.kind == "string"]
@@ -134,9 +146,9 @@ def _record(value: Any, upper_names: set[str], tag_names: Sequence[str]) -> dict
     return value if tag is None else value | dict.fromkeys(tag_names, tag)
 
 
-def _struct(struct: DataType, on_fraction: OnFraction | None) -> Convert:
+def _struct(struct: DataType, on_fraction: OnFraction | None, *, is_key: bool) -> Convert:
     names = [field.name for field in struct.fields]
-    convert = _fields([(field.name, field.type) for field in struct.fields], "field", None, on_fraction)
+    convert = _fields([(field.name, field.type) for field in struct.fields], "field", None, on_fraction, is_key=is_key)
     return lambda record: dict(zip(names, convert(record), strict=True))
 
 
@@ -152,6 +164,33 @@ def _converter(data_type: DataType, on_fraction: OnFraction | None) -> Convert:
             precision, scale = data_type.precision, data_type.scale or 0
             return lambda value: from_unscaled(to_unscaled(value, scale, precision), scale)
     return _SCALARS[data_type.kind]
+
+
+def _reporting_rounded_keys(convert: Convert, data_type: DataType, on_fraction: OnFraction) -> Convert:
+    is_double = data_type.kind == "float64"
+    exact = "DECIMAL" if is_double else "STRING"
+    message = f"keys lose digits in a {data_type}, so different keys can count as one: declare a {exact}"
+
+    def convert_key(value: Any) -> Any:
+        result = convert(value)
+        if is_double:
+            is_rounded = isinstance(value, Decimal | int) and Decimal(repr(result)) != value
+        else:
+            is_rounded = _microseconds_of(value) % 1000 != 0
+        if is_rounded:
+            on_fraction(message)
+        return result
+
+    return convert_key
+
+
+def _microseconds_of(value: Any) -> int:
+    """Return a number whose last three digits are those that a time or a timestamp has after its milliseconds."""
+    if isinstance(value, datetime | time):
+        return value.microsecond
+    if _is_iso_text(value) and (fraction := _SECONDS_FRACTION.search(value)):
+        return int(fraction[1][:6].ljust(6, "0"))
+    return value.count if type(value) is Microseconds else 0
 
 
 def _mismatch(value: Any, expected: str) -> ValueError:

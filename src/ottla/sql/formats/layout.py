@@ -14,7 +14,7 @@ Row = Sequence[Any]
 Read = Callable[[bytes], Row | None]
 Write = Callable[[Row], bytes | None]
 OnFraction = Callable[[str], None]
-"""Gets a message whenever a number loses its fraction in an integer column."""
+"""Gets a message whenever a number loses its fraction in an integer column, or a key loses digits."""
 
 
 class Traits(Struct, frozen=True, kw_only=True):

@@ -6,6 +6,7 @@ from pathlib import Path
 from typing import Any
 
 import pytest
+from msgspec.structs import replace
 
 from harness.sql_columns import EVERY_TYPE, ROW, SCALAR_ROW, SCALARS, columns_of
 from ottla.formats.serdes import Serde
@@ -215,3 +216,22 @@ def test_the_bytes_by_which_the_state_of_a_debezium_table_is_partitioned(
 ) -> None:
     layout = Layout("key", tuple(columns_of("id BIGINT")), Format(format_name, envelope="DEBEZIUM"))
     assert key_without_schema(layout)(key) == hashed
+
+
+@pytest.mark.parametrize(
+    ("column", "key", "is_rounded"),
+    [
+        ("k TIMESTAMP", b'"2026-01-01T00:00:00.123000+01:00"', False),
+        ("k TIMESTAMP", b'"2026-01-01T00:00:00.1234+01:00"', True),
+        ("k TIMESTAMP", b"1001", False),
+        ("k TIME", b'"00:00:00.000001"', True),
+        ("k DOUBLE", b"0.1", False),
+        ("k DOUBLE", b"9007199254740993", True),
+        ("k STRUCT<t TIME>", b'{"t": "00:00:00.000001"}', True),
+    ],
+)
+def test_a_key_that_loses_digits_is_reported(column: str, key: bytes, is_rounded: bool) -> None:
+    messages: list[str] = []
+    columns = [replace(each, role="key") for each in columns_of(column)]
+    key_serde(columns, Format("JSON"), "s", None, on_fraction=messages.append).deserialize(key)
+    assert ["keys lose digits" in message for message in messages] == [True] * is_rounded
