@@ -118,6 +118,9 @@ class MemoryTopics:
         del topic
         return None
 
+    def keep_tombstones(self, topic: str, retention_ms: int) -> None:
+        """These topics are never compacted."""
+
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
     ) -> Generator[list[StoredRecord], None, None]:

@@ -219,6 +219,56 @@ def test_the_status_names_moved_keys_if_the_connector_may_not_describe_the_group
     assert status(source) == ""
 
 
+class CompactedTopics(MemoryTopics):
+    retention_ms = 1000
+    may_alter = True
+
+    def tombstone_retention_ms(self, topic: str) -> int:
+        return self.retention_ms
+
+    def keep_tombstones(self, topic: str, retention_ms: int) -> None:
+        if not self.may_alter:
+            raise KafkaError(ErrorCode.TOPIC_AUTHORIZATION_FAILED, f"denied for {topic}")
+        self.retention_ms = retention_ms
+
+
+@pytest.mark.parametrize(
+    ("key_type", "keeps"), [("numeric(12, 0)", True), ("numeric(12, 2)", False), ("bigint", False)]
+)
+def test_tombstones_stay_if_compaction_keeps_the_earlier_row_of_a_key(
+    database: CdcDatabase, key_type: str, keeps: bool
+) -> None:
+    database.sql(TABLE)
+    topics = CompactedTopics()
+    source = database.streaming(topics=topics)
+    database.sql(f"ALTER TABLE t ALTER id TYPE {key_type}")
+    database.drain(source)
+    assert (topics.retention_ms > 1000, status(source)) == (keeps, "")
+
+
+def test_the_status_asks_for_lasting_tombstones_if_the_connector_may_not_alter_the_topic(database: CdcDatabase) -> None:
+    database.sql(f"{TABLE}; {SIGNALS}")
+    topics = CompactedTopics()
+    topics.may_alter = False
+    source = database.streaming(WITH_SIGNALS, topics=topics)
+    database.sql("ALTER TABLE t ALTER id TYPE numeric(12, 0)")
+    database.drain(source)
+    topics.retention_ms = int(status(source).partition("set its delete.retention.ms to ")[2].partition(",")[0])
+    database.sql(SNAPSHOT_SIGNAL)
+    database.drain(source)
+    assert status(source) == ""
+
+
+def test_the_delete_of_a_key_in_another_unit_has_a_valid_time(database: CdcDatabase) -> None:
+    database.sql("CREATE TABLE t (id timestamp PRIMARY KEY); INSERT INTO t VALUES ('2026-01-01')")
+    topics = MemoryTopics()
+    source = database.streaming(topics=topics)
+    database.sql("ALTER TABLE t ALTER id TYPE timestamp(0)")
+    database.drain(source)
+    events = [json.loads(record.value)["payload"] for record in topics.records("shop.public.t") if record.value]
+    assert [event["before"] for event in events if event["op"] == "d"] == [{"id": 0}]
+
+
 @pytest.mark.parametrize(
     ("column", "ddl", "small", "large"),
     [

@@ -55,6 +55,10 @@ class Topics(Protocol):
         """Return the delete.retention.ms of a topic that is only compacted, and None for any other."""
         ...
 
+    def keep_tombstones(self, topic: str, retention_ms: int) -> None:
+        """Set the delete.retention.ms of a topic. This is the only method that changes anything."""
+        ...
+
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
     ) -> Generator[list[StoredRecord], None, None]:

@@ -144,6 +144,14 @@ class KafkaTopics:
         settings = {value.name: value.value for value in values}
         return int(settings["delete.retention.ms"] or 0) if settings.get("cleanup.policy") == "compact" else None
 
+    def keep_tombstones(self, topic: str, retention_ms: int) -> None:
+        resource = ConfigResource("topic", topic)
+        # As when it creates the topic, a source uses the principal of its admin client.
+        with Admin.from_config(self._clients.admin) as admin:
+            error = admin.alter_configs({resource: {"delete.retention.ms": str(retention_ms)}})[resource]
+        if error is not None:
+            raise error
+
     def read(
         self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
     ) -> Generator[list[StoredRecord], None, None]:

@@ -43,6 +43,17 @@ def test_a_task_gets_its_turns_while_a_transaction_hides_the_end(bootstrap: str)
     topics.release()
 
 
+def test_a_source_changes_how_long_its_topic_keeps_tombstones(bootstrap: str) -> None:
+    settings = {"bootstrap.servers": bootstrap}
+    clients: Any = SimpleNamespace(producer=settings, admin=settings)
+    with Admin(bootstrap) as admin:
+        admin.create_topics([NewTopic("compacted", config={"cleanup.policy": "compact"})])
+    topics = KafkaTopics(clients)
+    topics.keep_tombstones("compacted", 10**12)
+    wait_until(lambda: topics.tombstone_retention_ms("compacted") == 10**12, seconds=30, what="the new setting")
+    topics.release()
+
+
 def test_the_ends_of_online_partitions_are_known_while_another_is_offline() -> None:
     with KafkaCluster() as cluster, Admin(cluster.bootstrap_servers) as admin:
         online = cluster.controller()

@@ -29,7 +29,7 @@ from ottla.connect.connectors.debezium.comparison.destination import Destination
 from ottla.connect.connectors.debezium.comparison.index import TopicIndex, describe_index_error, temporary_database
 from ottla.connect.connectors.debezium.comparison.rules import SameRecord
 from ottla.connect.connectors.debezium.comparison.shape import Conversion, NotComparableError
-from ottla.connect.connectors.debezium.comparison.stale_keys import StaleKeys, Turn
+from ottla.connect.connectors.debezium.comparison.stale_keys import TOMBSTONE_RETENTION_MS, StaleKeys, Turn
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import (
@@ -480,6 +480,13 @@ class Backfills:
         elif stale.has_unknown:
             cause = "the topic has records without a readable key, or that may be another table's or connector's"
             self._report_unknown_keys(table, backfill, cause)
+        if stale.tombstones_refusal is not None:
+            text = (
+                "deleted rows will return when compaction removes their tombstones, and the topic cannot be altered "
+                f"({stale.tombstones_refusal}): set its delete.retention.ms to {TOMBSTONE_RETENTION_MS}, "
+                f"and {SIGNAL_ADVICE}"
+            )
+            self._queue.report_stale(table, "tombstones", text)
         # The old records of a moved key stay in the topic, so each signal would find them again.
         if stale.moved_keys is not None and not backfill.is_signalled:
             self._moved_keys.watch(table, stale.moved_keys)

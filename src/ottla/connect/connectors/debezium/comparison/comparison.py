@@ -69,6 +69,8 @@ class Comparison:
         """Whether the topic has records before the baseline from a time when the table had no key."""
         self.has_moved_keys = False
         """Whether a key has a record after the baseline, and an earlier one in another partition."""
+        self.has_superseded_rows = False
+        """Whether a key has a record after the baseline, and an earlier row that compaction takes for another key's."""
         self.record_ends: dict[int, int] = {}
         """The offset after the last record that was read. Unlike a partition's end, a consumer commits it."""
         self._conversion = conversion
@@ -268,8 +270,10 @@ class Comparison:
     def _confirm(self, changes: Sequence[Change]) -> None:
         found = self.index.versions(change.folded for change in changes)
         self.index.confirm(version for change in changes for version in found.get(change.key, ()))
-        if any(version.partition != change.partition for change in changes for version in found.get(change.key, ())):
-            self.has_moved_keys = True
+        for change in changes:
+            for version in found.get(change.key, ()):
+                self.has_moved_keys |= version.partition != change.partition
+                self.has_superseded_rows |= version.form != change.form and version.row is not None
         self.index.put((change._replace(row=None) for change in changes if change.key not in found), is_confirmed=True)
 
     def _settle(self, changes: Sequence[Change]) -> None:

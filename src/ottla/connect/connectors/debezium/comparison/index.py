@@ -10,7 +10,7 @@ from ottla.connect.connectors.debezium.comparison.rules import Version
 _CACHE_KIB: Final = 16 * 1024
 _PARAMETERS_MAX: Final = 999
 """The limit of SQLite before 3.32."""
-_COLUMNS: Final = "rowid, key, partition, offset, time_ns, row, is_confirmed"
+_COLUMNS: Final = "rowid, key, partition, offset, time_ns, row, is_confirmed, form"
 _SCHEMA: Final = (
     "CREATE TABLE {versions} (folded, form, key, partition, offset, time_ns, row, is_confirmed, UNIQUE (folded, form))",
     "CREATE TABLE {pending} (key UNIQUE, entry)",

@@ -32,6 +32,8 @@ class Version(NamedTuple):
     """The result of ``Criterion.summary``, or None for a delete."""
     is_confirmed: bool
     """Whether the table has the key, or the topic has a later record of it."""
+    form: int = 0
+    """As in ``index.Change``."""
 
 
 class Mismatch(Struct, frozen=True, array_like=True):

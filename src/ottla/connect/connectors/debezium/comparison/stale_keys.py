@@ -16,6 +16,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.client import KafkaError
 from ottla.connect.api import DataType
 from ottla.connect.api.output import SourceOutput, StoredRecord
 from ottla.connect.api.records import StoredKey
@@ -33,9 +34,14 @@ from ottla.connect.connectors.debezium.comparison.rules import Version
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.snapshot_queue import Backfill, MovedKeys
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
+from ottla.formats.types.debezium import TIME
+from ottla.runtime.logging import get_logger
 
 HOLD_SECONDS: Final = 1.0
 """How long the stream waits for the rest of the topic, and then for deletes, before it gets another turn."""
+TOMBSTONE_RETENTION_MS: Final = 100 * 365 * 24 * 3_600_000
+"""For ever. Apache Kafka adds it to the current time, so the largest number would overflow."""
+_log = get_logger(__name__)
 
 
 class Turn(Enum):
@@ -83,6 +89,8 @@ class StaleKeys:
         """Whether keys remain because the backfill may have left out rows."""
         self.moved_keys: MovedKeys | None = None
         """It is set if a key has records in two partitions, between which there is no order."""
+        self.tombstones_refusal: str | None = None
+        """Why the topic's tombstones still expire although rows would then return."""
         self._has_moved_keys = False
         self._output = output
         self._events = events
@@ -98,6 +106,8 @@ class StaleKeys:
         for _ in comparison.follow():
             yield Turn.SHARE
         self._has_moved_keys = comparison.has_moved_keys
+        if comparison.has_superseded_rows:
+            self._keep_tombstones(comparison.baseline.topic)
         for records in comparison.stale_records():
             deletes = self._deletes_of(records)
             # All forms of a key are deleted at once, because the first delete confirms the key.
@@ -117,6 +127,20 @@ class StaleKeys:
             for _ in comparison.follow():
                 yield Turn.SHARE
             self.moved_keys = MovedKeys(comparison.baseline.topic, comparison.record_ends)
+
+    def _keep_tombstones(self, topic: str) -> None:
+        """Compaction never removes a row under a key's earlier bytes or partition, so only a tombstone hides it."""
+        topics = self._output.topics
+        retention_ms = topics.tombstone_retention_ms(topic)
+        if retention_ms is None or retention_ms >= TOMBSTONE_RETENTION_MS:
+            return
+        _log.warning("keeping a topic's tombstones for ever, because its keys have moved", topic=topic)
+        try:
+            topics.keep_tombstones(topic, TOMBSTONE_RETENTION_MS)
+        except KafkaError as error:
+            if error.retriable:
+                raise
+            self.tombstones_refusal = str(error)
 
     def _delete_some(self) -> Iterator[Turn]:
         yield Turn.FLUSH
@@ -182,6 +206,8 @@ class StaleKeys:
         assert schema.key_schema is not None
         key = key_value(record.key)
         columns = key_columns(schema, key, event.row)
+        for name in self._times_in_other_units(record.key_schema):
+            columns.pop(name, None)
         lacks_columns = any(field.name not in columns for field in schema.key_schema.fields)
         if stored.key is None:
             # A sink that has copied the table without a key builds it anew from the records that have one.
@@ -202,6 +228,15 @@ class StaleKeys:
         """Return True if a live key may be this one in another notation, as microseconds are to milliseconds."""
         current = self._destination.key_schema
         return key_schema is not None and current is not None and _notations(key_schema) != _notations(current)
+
+    def _times_in_other_units(self, key_schema: DataType | None) -> list[str]:
+        """Return the fields of a key whose numbers would be other times, or none, in the current schema."""
+        current = self._destination.key_schema
+        if key_schema is None or current is None:
+            return []
+        notations = _notations(current)
+        times = {name: notation for name, notation in _notations(key_schema).items() if notation.startswith(TIME)}
+        return [name for name, notation in times.items() if notations.get(name, notation) != notation]
 
 
 def _key_and_row(schema: TableSchema, columns: Row) -> tuple[Row, Row]:
