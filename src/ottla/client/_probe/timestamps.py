@@ -105,7 +105,9 @@ class TimestampReader:
                 if header.next_offset > offset and header.record_count and not header.is_control:
                     appended = header.timestamp_type is TimestampType.LOG_APPEND_TIME
                     # After compaction, the base timestamp may be the time at which tombstones expire (KIP-534).
-                    newest = appended or header.delete_horizon is not None
+                    # A restore clears the flag, and keeps that time.
+                    is_restored = 0 <= header.max_timestamp < header.base_timestamp
+                    newest = appended or header.delete_horizon is not None or is_restored
                     if (timestamp := header.max_timestamp if newest else header.base_timestamp) >= 0:
                         self._found[position] = timestamp
                     return
