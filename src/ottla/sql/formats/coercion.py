@@ -19,6 +19,7 @@ from msgspec import Struct
 
 from ottla.formats.java.numbers import double_text
 from ottla.formats.types.conversion import Convert, each_item, expect, from_entries, nullable
+from ottla.formats.types.debezium import INFINITE_TIMESTAMP
 from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
 from ottla.formats.types.temporal import day_milliseconds, epoch_days, epoch_milliseconds
 from ottla.formats.values.decimals import abbreviated, decimal_text, from_unscaled, to_decimal, to_unscaled
@@ -190,7 +191,7 @@ def _microseconds_of(value: Any) -> int:
         return value.microsecond
     if _is_iso_text(value) and (fraction := _SECONDS_FRACTION.search(value)):
         return int(fraction[1][:6].ljust(6, "0"))
-    return value.count if type(value) is Microseconds else 0
+    return value.count if type(value) is Microseconds and abs(value.count) < INFINITE_TIMESTAMP else 0
 
 
 def _mismatch(value: Any, expected: str) -> ValueError:
