@@ -18,6 +18,7 @@ from ottla.masking.settings import masked_settings
 from ottla.model.counts import count_text
 from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.model.internal_topics import application_stem, holds_platform_state, is_unannounced
+from ottla.operations.changes.policy import LASTING_TOMBSTONES_MS
 from ottla.operations.changes.units import with_readable
 from ottla.services.state_topics import is_state_topic
 from ottla.settings.references import with_references_shown
@@ -213,7 +214,10 @@ def changed_settings(declared: Settings, live: Settings, types: Types) -> dict[s
         for name, value in declared.items()
         if name not in live or _parsed(value, types.get(name)) != _parsed(live[name], types.get(name))
     }
-    return changes | {name: None for name in live if name not in declared and name not in THROTTLED_REPLICAS}
+    kept = {*THROTTLED_REPLICAS}
+    if live.get("delete.retention.ms") == str(LASTING_TOMBSTONES_MS):
+        kept.add("delete.retention.ms")
+    return changes | {name: None for name in live if name not in declared and name not in kept}
 
 
 def number_text(value: float) -> str:

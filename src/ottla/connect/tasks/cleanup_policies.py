@@ -6,6 +6,8 @@ Compaction keeps the latest row of each key for ever, but the brokers then rejec
 from collections.abc import Mapping
 from typing import Final, Literal
 
+from ottla.operations.changes.policy import LASTING_TOMBSTONES_MS
+
 Keys = Literal["rows", "missing", "other"]
 """What a topic's records have: the keys of a table's rows, no keys, or keys that mean something else."""
 
@@ -43,8 +45,9 @@ def decide_change(settings: Mapping[str, str], keys: Keys) -> dict[str, str]:
     policy = settings.get(_POLICY, "")
     if keys == "missing" and "compact" in policy:
         return _without_compaction(settings)
-    # Without compaction these two settings have no effect, so only ``with_compaction`` has made them equal.
-    is_suspended = policy == "delete" and settings.get(_LAG, "0") == settings.get(_TOMBSTONES) != "0"
+    # Without compaction these two settings have no effect, so only a connector has given them these values.
+    lag = settings.get(_LAG, "0")
+    is_suspended = policy == "delete" and lag != "0" and settings.get(_TOMBSTONES) in (lag, str(LASTING_TOMBSTONES_MS))
     return {_POLICY: "compact"} if keys == "rows" and is_suspended else {}
 
 

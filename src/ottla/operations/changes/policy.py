@@ -8,6 +8,12 @@ from typing import Final, NamedTuple, Self
 
 from msgspec import Struct
 
+LASTING_TOMBSTONES_MS: Final = 100 * 365 * 24 * 3_600_000
+"""The delete.retention.ms that change capture sets once a topic has rows that only tombstones hide.
+
+Apache Kafka adds it to the current time, so the largest number would overflow.
+"""
+
 
 class _Key(NamedTuple):
     """A topic key's default, and the broker keys that override it, by precedence."""

@@ -57,7 +57,8 @@ def test_a_removed_acl_that_stays_gets_a_warning() -> None:
 
 def test_settings_of_running_programs_are_not_reset() -> None:
     declared, findings = Manifest(topics={"t": Topic()}, groups={"g": {}}), Findings()
-    topic = Topic(partitions=1, replicas=1, config={"leader.replication.throttled.replicas": "0:1"})
+    config = {"leader.replication.throttled.replicas": "0:1", "delete.retention.ms": "3153600000000"}
+    topic = Topic(partitions=1, replicas=1, config=config)
     assert list(difference.topic_changes(declared, {"t": topic}, {}, findings)) == []
     group = {"share.auto.offset.reset": "earliest", "share.session.timeout.ms": "50000"}
     [change] = difference.group_changes(declared, {"g": group}, {}, findings)

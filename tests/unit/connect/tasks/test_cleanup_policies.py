@@ -34,8 +34,9 @@ def test_brokers_that_keep_everything_need_no_compaction() -> None:
     assert with_compaction({}, {"log.retention.ms": "-1"}) == {}
 
 
-def test_compaction_is_suspended_while_a_table_has_no_key() -> None:
-    settings = {"retention.ms": str(DAY_MS)} | with_compaction({}, {})
+@pytest.mark.parametrize("later", [{}, {"delete.retention.ms": "3153600000000"}])
+def test_compaction_is_suspended_while_a_table_has_no_key(later: dict[str, str]) -> None:
+    settings = {"retention.ms": str(DAY_MS)} | with_compaction({}, {}) | later
     assert decide_change(settings, "rows") == {}
     settings |= decide_change(settings, "missing")
     assert (settings["cleanup.policy"], settings["retention.ms"]) == ("delete", "-1")

@@ -29,7 +29,7 @@ from ottla.connect.connectors.debezium.comparison.destination import Destination
 from ottla.connect.connectors.debezium.comparison.index import TopicIndex, describe_index_error, temporary_database
 from ottla.connect.connectors.debezium.comparison.rules import SameRecord
 from ottla.connect.connectors.debezium.comparison.shape import Conversion, NotComparableError
-from ottla.connect.connectors.debezium.comparison.stale_keys import TOMBSTONE_RETENTION_MS, StaleKeys, Turn
+from ottla.connect.connectors.debezium.comparison.stale_keys import StaleKeys, Turn
 from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import (
@@ -44,6 +44,7 @@ from ottla.connect.connectors.debezium.repairs.refused_schemas import RefusedSch
 from ottla.connect.connectors.debezium.retries import Retries
 from ottla.connect.connectors.debezium.snapshot_queue import SIGNAL_ADVICE, Backfill, Baseline, SnapshotQueue
 from ottla.connect.connectors.debezium.tables import Row
+from ottla.operations.changes.policy import LASTING_TOMBSTONES_MS
 from ottla.runtime.logging import get_logger
 
 _REBUILD: Final = f"empty the table's copies, and {SIGNAL_ADVICE}"
@@ -483,7 +484,7 @@ class Backfills:
         if stale.tombstones_refusal is not None:
             text = (
                 "deleted rows will return when compaction removes their tombstones, and the topic cannot be altered "
-                f"({stale.tombstones_refusal}): set its delete.retention.ms to {TOMBSTONE_RETENTION_MS}, "
+                f"({stale.tombstones_refusal}): set its delete.retention.ms to {LASTING_TOMBSTONES_MS}, "
                 f"and {SIGNAL_ADVICE}"
             )
             self._queue.report_stale(table, "tombstones", text)

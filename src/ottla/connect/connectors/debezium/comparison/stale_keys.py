@@ -35,12 +35,11 @@ from ottla.connect.connectors.debezium.events import Events
 from ottla.connect.connectors.debezium.snapshot_queue import Backfill, MovedKeys
 from ottla.connect.connectors.debezium.tables import Row, TableSchema
 from ottla.formats.types.debezium import TIME
+from ottla.operations.changes.policy import LASTING_TOMBSTONES_MS
 from ottla.runtime.logging import get_logger
 
 HOLD_SECONDS: Final = 1.0
 """How long the stream waits for the rest of the topic, and then for deletes, before it gets another turn."""
-TOMBSTONE_RETENTION_MS: Final = 100 * 365 * 24 * 3_600_000
-"""For ever. Apache Kafka adds it to the current time, so the largest number would overflow."""
 _log = get_logger(__name__)
 
 
@@ -106,7 +105,8 @@ class StaleKeys:
         for _ in comparison.follow():
             yield Turn.SHARE
         self._has_moved_keys = comparison.has_moved_keys
-        if comparison.has_superseded_rows:
+        # In a shared topic, the other form may be another table's key.
+        if comparison.has_superseded_rows and not self._destination.is_shared:
             self._keep_tombstones(comparison.baseline.topic)
         for records in comparison.stale_records():
             deletes = self._deletes_of(records)
@@ -132,11 +132,11 @@ class StaleKeys:
         """Compaction never removes a row under a key's earlier bytes or partition, so only a tombstone hides it."""
         topics = self._output.topics
         retention_ms = topics.tombstone_retention_ms(topic)
-        if retention_ms is None or retention_ms >= TOMBSTONE_RETENTION_MS:
+        if retention_ms is None or retention_ms >= LASTING_TOMBSTONES_MS:
             return
         _log.warning("keeping a topic's tombstones for ever, because its keys have moved", topic=topic)
         try:
-            topics.keep_tombstones(topic, TOMBSTONE_RETENTION_MS)
+            topics.keep_tombstones(topic, LASTING_TOMBSTONES_MS)
         except KafkaError as error:
             if error.retriable:
                 raise
