@@ -49,6 +49,8 @@ CASES: list[tuple[dict[str, Any], dict[str, Any], dict[str, Any], str]] = [
     ({}, {"columns": (ID,)}, {}, NOTHING),
     ({}, {"columns": (ID, NAME, NEW), "last_column": 3}, {}, NOTHING),
     ({}, {"columns": (ID, NAME, NEW)}, {"filled_columns": frozenset({"new"})}, ALL_ROWS),
+    ({}, {"columns": (ID, NEW), "last_column": 3}, {}, ALL_ROWS),
+    ({"layouts": (("id", "name", "new"),)}, {"columns": (ID, NEW), "last_column": 3}, {}, NOTHING),
     ({"retired": ("new",)}, {"columns": (ID, NAME, NEW)}, {}, ALL_ROWS),
     ({}, {}, {"defaulted_columns": frozenset({"name"})}, NOTHING),
     ({"blank": ("name",)}, {}, {"defaulted_columns": frozenset({"name"})}, ALL_ROWS),

@@ -258,9 +258,21 @@ def _suspect_columns(stored: Fingerprint, table: InspectedTable) -> Iterator[tup
             yield name, f"the column {name} was dropped and added again"
         elif name in table.filled_columns or has_new_storage:
             yield name, f"the column {name} was added with values"
+        elif _may_have_had_last_name(name, stored, current):
+            yield name, f"the column {name} has taken the place of {stored.names[-1]}"
         # A sink that adds a column gives the old rows the default of its field, whereas the table's have null.
         if name in table.defaulted_columns and name in blank:
             yield name, f"the new column {name} has a default"
+
+
+def _may_have_had_last_name(name: str, stored: Fingerprint, current: Fingerprint) -> bool:
+    """Return True if a new column may have been renamed, although its events looked like those from before it.
+
+    That needs the last column to be dropped: adding any other name again changes the order of the names.
+    """
+    if not stored.columns or any(column.number == stored.columns[-1].number for column in current.columns):
+        return False
+    return not any({stored.names[-1], name}.issubset(layout) for layout in stored.layouts)
 
 
 def _keeps_values(old: Column | None, new: Column, *, is_key: bool) -> bool:
