@@ -333,18 +333,38 @@ def test_a_changed_column_needs_evolution_and_says_so(
     assert old is None or list(lake.rows("lake.t")[0]) == ["id", "v", "z", "_cdc"]
 
 
-def test_an_id_can_be_replaced_by_a_wider_one_but_a_partition_column_cannot(lake: Lake) -> None:
+@pytest.mark.parametrize(
+    ("settings", "subject", "problem"),
+    [
+        pytest.param(
+            {},
+            "table lake.split is being rebuilt",
+            "the column id partitions or sorts it, and cannot keep its type",
+            id="rebuilt",
+        ),
+        pytest.param(
+            {"iceberg.tables.default-id-columns": "id"},
+            "cannot write lake.split",
+            "column id needs the type decimal(12, 1)",
+            id="altered",
+        ),
+    ],
+)
+def test_an_id_can_be_replaced_by_a_wider_one_but_a_partition_column_cannot(
+    lake: Lake, monkeypatch: pytest.MonkeyPatch, settings: dict[str, str], subject: str, problem: str
+) -> None:
+    monkeypatch.setattr("ottla.connect.connectors.changes.rebuilding.plan.SNAPSHOT_SECONDS", 0.0)
     sources = [Source("t", id=INT), Source("split", id=INT)]
     for source in sources:
         source.emit("c", id=1)
         source.columns["id"] = DataType("decimal", precision=12, scale=1)
         source.emit("c", id=Decimal("1.5"))
         source.emit("r", id=Decimal("1.0"))
-    with lake.recipe({"iceberg.table.lake.split.partition-by": "id"}) as sink:
+    with lake.recipe({"iceberg.table.lake.split.partition-by": "id", **settings}) as sink:
         deliver(sink, sources[0].records[:1] + sources[1].records[:1])
         deliver(sink, sources[0].records + sources[1].records)
-        assert "cannot write lake.split" in str(sink.waiting)
-        assert "column id needs the type decimal(12, 1)" in str(sink.waiting)
+        assert subject in str(sink.waiting)
+        assert problem in str(sink.waiting)
     assert lake.ids("lake.t") == [1, Decimal("1.5")]
 
 
