@@ -38,6 +38,8 @@ SHAPE = os.environ.get("OTTLA_GRAPH_SHAPE", "chains")
 WARNED_SHARE = 0.7 if SHAPE == "delayed-tables" else 0.2
 """Of how many graphs CREATE may warn. Most of its warnings are about joins with delayed tables."""
 CONCURRENT_CASES = 16
+CASE_SECONDS = 30 if SHAPE == "delayed-tables" else 10
+"""The time limit for each graph. It leaves room for another job on the same two cores."""
 
 
 @pytest.fixture(scope="module")
@@ -128,7 +130,7 @@ def records_of(server: Server, topic: str) -> list[Any]:
     return records
 
 
-@pytest.mark.timeout(300 + 5 * CASES)
+@pytest.mark.timeout(300 + CASE_SECONDS * CASES)
 def test_generated_graphs_give_the_results_of_duckdb(server: Server, nodes: list[OttlaNode | ApacheNode]) -> None:
     from harness.graphs.served import WARNED, SharedServer, run_case
 
