@@ -38,8 +38,8 @@ SHAPE = os.environ.get("OTTLA_GRAPH_SHAPE", "chains")
 WARNED_SHARE = 0.7 if SHAPE == "delayed-tables" else 0.2
 """Of how many graphs CREATE may warn. Most of its warnings are about joins with delayed tables."""
 CONCURRENT_CASES = 16
-CASE_SECONDS = 30 if SHAPE == "delayed-tables" else 10
-"""The time limit for each graph. It leaves room for another job on the same two cores."""
+CASE_SECONDS = 30 if SHAPE == "delayed-tables" else 5
+"""What each graph adds to the time limit of the test. One with delayed tables takes about 12 s of CPU time."""
 
 
 @pytest.fixture(scope="module")
