@@ -208,7 +208,7 @@ class KeyIndex:
     def record_start_advanced(self) -> None:
         """Drop the parts of the segments below the log start."""
         if self._read_failure is not None:
-            self._skipped_below = self._log.local_start_offset
+            self.retry()  # An unreadable batch is skipped once it is trimmed.
         while self._parts and self._parts[0].end <= stored_start_offset(self._log):
             self._remove(self._parts[0])
 

@@ -11,8 +11,9 @@ import pytest
 from msgspec.structs import replace
 
 from ottla.config.log import LogConfig
+from ottla.keys.erasure import erasure_batches
 from ottla.model import TopicPartition, Uuid
-from ottla.records.batch import BATCH_OVERHEAD, CRC_POSITION, Codec, checksum, iter_headers
+from ottla.records.batch import BATCH_OVERHEAD, CRC_POSITION, Codec, checksum, iter_headers, stamp
 from ottla.records.builder import BatchBuilder
 from ottla.storage.errors import CorruptLogError, KeyIndexNotReady
 from ottla.storage.keys import buffer, entries, files, merge
@@ -90,6 +91,11 @@ def batch_of(log: Log, keys: Iterable[bytes], **options: object) -> bytearray:
 def append(log: Log, *keys: bytes, **options: object) -> None:
     batch = batch_of(log, keys, **options)
     log.append(batch, list(iter_headers(batch)), 0)
+
+
+def refuse_index_writes(_number: int, kind: str, path: str) -> None:
+    if kind == "write" and ".keys" in path:
+        raise OSError(errno.ENOSPC, "No space left on device")
 
 
 def offsets(log: Log, key: bytes) -> list[int]:
@@ -174,6 +180,7 @@ def test_an_unreadable_batch_is_named_until_it_is_deleted(broker: Broker) -> Non
     with pytest.raises(KeyIndexNotReady, match="the batch at offset 1 cannot be read"):
         offsets(log, b"a")
     log.advance_log_start(2)
+    broker.store.key_indexes.work()
     assert offsets(log, b"a") == [2]
     broker.store.checkpoint_log_starts()
     log = broker.start()
@@ -182,12 +189,8 @@ def test_an_unreadable_batch_is_named_until_it_is_deleted(broker: Broker) -> Non
 
 
 def test_a_full_disk_fails_lookups_only_when_the_memory_is_full_too(broker: Broker) -> None:
-    def refuse(_number: int, kind: str, path: str) -> None:
-        if kind == "write" and ".keys" in path:
-            raise OSError(errno.ENOSPC, "No space left on device")
-
     log = broker.start(memory_bytes=1000)
-    broker.disk.gate = refuse
+    broker.disk.gate = refuse_index_writes
     append(log, b"a")
     log.roll(0)
     broker.settle()
@@ -200,6 +203,25 @@ def test_a_full_disk_fails_lookups_only_when_the_memory_is_full_too(broker: Brok
     broker.disk.gate = lambda *_: None
     broker.settle()
     assert offsets(log, b"a") == list(range(21))
+
+
+def test_an_erasure_that_is_trimmed_while_the_disk_is_full_is_found(broker: Broker) -> None:
+    log = broker.start()
+    append(log, b"a", b"b")
+    erasure = bytearray(erasure_batches(b"a", 1))
+    for offset, (position, _) in enumerate(iter_headers(erasure), log.log_end_offset):
+        stamp(erasure, position, base_offset=offset, leader_epoch=0)
+    log.append(erasure, list(iter_headers(erasure)), 0)
+    log.flush()
+
+    log = broker.start(memory_bytes=0, clean=False)
+    broker.disk.gate = refuse_index_writes
+    append(log, b"b")
+    log.advance_log_start(4)
+    broker.disk.gate = lambda *_: None
+    broker.settle()
+    assert offsets(log, b"b") == [4]
+    assert [found.offset for found in log.key_index.erasures.in_order] == [2]
 
 
 def test_a_log_that_was_rewritten_with_the_same_sizes_and_last_records_is_indexed_again(broker: Broker) -> None:
