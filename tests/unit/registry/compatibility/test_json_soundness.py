@@ -138,7 +138,10 @@ def lost_documents(old: Any, new: Any) -> list[Any]:
     return [document for document in DOCUMENTS if before.is_valid(document) and not after.is_valid(document)]
 
 
-@pytest.mark.parametrize("seeds", [range(300), pytest.param(range(300, 8_000), marks=pytest.mark.soak)])
+SOAK_SEEDS = [pytest.param(range(first, first + 700), marks=pytest.mark.soak) for first in range(300, 8_000, 700)]
+
+
+@pytest.mark.parametrize("seeds", [range(300), *SOAK_SEEDS])
 def test_an_accepted_change_invalidates_no_document(seeds: range) -> None:
     accepted = breaking = 0
     for seed in seeds:
