@@ -17,6 +17,7 @@ import pytest
 from harness.clusters import ApacheNode, OttlaNode, java, make_node
 from harness.credentials import MODULE, Authority, jaas, openssl
 from harness.processes import free_port, wait_until
+from harness.signed_tokens import signed_token
 from ottla.client import AuthenticationError, Plain, ScramSha256, ScramSha512, Tls
 from ottla.client.sync import Admin, Producer
 
@@ -97,7 +98,7 @@ def secured(cluster_kind: str, tmp_path_factory: pytest.TempPathFactory) -> Iter
     (authority.directory / "keys.json").write_text(json.dumps({"keys": [published]}))
     now = int(time.time())
     claims = {"sub": "alice", "iss": ISSUER, "aud": "kafka", "iat": now, "exp": now + 3600}
-    token = jwt.encode(claims, key, "ES256", {"kid": "first"})
+    token = signed_token(claims, key, "ES256", {"kid": "first"})
     (authority.directory / "token").write_text(token)
     config = node_config(authority, ports, ",".join(MECHANISMS[:-1])) | {
         "sasl.oauthbearer.jwks.endpoint.url": f"file:{authority.file('keys.json')}",

@@ -8,7 +8,7 @@ import asyncio
 import math
 from contextlib import suppress
 from time import monotonic
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 from urllib.parse import unquote, urlsplit
 
 import msgspec
@@ -19,6 +19,9 @@ from ottla.security.identity import AuthenticationFailed, Identity
 from ottla.security.sasl.bearer import BearerSettings, invalid_token, read_token
 from ottla.security.sasl.exchange import quoted
 from ottla.settings.errors import SettingError
+
+if TYPE_CHECKING:
+    from jwt import PyJWK
 
 log = get_logger(__name__)
 
@@ -31,12 +34,6 @@ _ALGORITHMS: Final = {
     "EC": ("ES256", "ES384", "ES512"),
     "OKP": ("EdDSA",),
 }
-
-
-class _SigningKey(msgspec.Struct, frozen=True):
-    key_id: object
-    algorithms: tuple[str, ...]
-    key: Any
 
 
 class TokenVerifier:
@@ -83,11 +80,11 @@ class TokenVerifier:
             raise invalid_token(f"the provider has no key with the id {quoted(str(header.get('kid')))}")
         for candidate in candidates:
             with suppress(jwt.PyJWTError, ValueError, TypeError, RecursionError):
-                jwt.PyJWS().decode(token, candidate.key, algorithms=list(candidate.algorithms))
+                jwt.PyJWS().decode(token, candidate, algorithms=[candidate.algorithm_name])
                 return
         raise invalid_token(f"its signature (algorithm {quoted(str(header.get('alg')))}) does not verify")
 
-    def _candidates(self, header: dict[str, Any]) -> list[_SigningKey]:
+    def _candidates(self, header: dict[str, Any]) -> list["PyJWK"]:
         return [key for key in self._keys if header.get("kid") in (None, key.key_id)]
 
     async def _refresh(self, url: str) -> None:
@@ -97,7 +94,8 @@ class TokenVerifier:
             log.warning("signing keys not refreshed; the previous ones stay in use", reason=error)
 
 
-def _fetch_keys(url: str) -> list[_SigningKey]:
+def _fetch_keys(url: str) -> list["PyJWK"]:
+    """Return each signing key once for every algorithm that it allows."""
     try:
         import cryptography  # noqa: F401, PLC0415 - without it PyJWT knows no public keys
         import jwt  # noqa: PLC0415 - optional
@@ -111,11 +109,10 @@ def _fetch_keys(url: str) -> list[_SigningKey]:
         raise SettingError(URL_KEY, f"the keys cannot be fetched: {error}") from None
     keys = []
     for fields in published:
-        known = _ALGORITHMS.get(str(fields.get("kty")), ())
-        algorithms = tuple(name for name in known if fields.get("alg", name) == name)
-        if algorithms and fields.get("use", "sig") == "sig":
-            with suppress(jwt.PyJWTError, ValueError, TypeError):
-                keys.append(_SigningKey(fields.get("kid"), algorithms, jwt.PyJWK(fields).key))
+        for algorithm in _ALGORITHMS.get(str(fields.get("kty")), ()):
+            if fields.get("alg", algorithm) == algorithm and fields.get("use", "sig") == "sig":
+                with suppress(jwt.PyJWTError, ValueError, TypeError):
+                    keys.append(jwt.PyJWK(fields, algorithm))
     if not keys:
         raise SettingError(URL_KEY, "the key set has no RSA, EC or EdDSA key for signatures")
     return keys

@@ -9,6 +9,7 @@ from urllib.parse import parse_qs
 import pytest
 
 from harness.http_stub import Reply, Request, http_stub
+from harness.signed_tokens import signed_token
 
 ORIGIN = "https://login.example.org"
 """Its address in the configurations, and the issuer of its tokens."""
@@ -31,7 +32,7 @@ def identity_provider() -> Iterator[str]:
         claims = {"iss": ORIGIN, "sub": client, "client_id": client, "iat": now, "exp": now + 3600}
         if parse_qs(request.body.decode()).get("scope") == ["kafka"]:
             claims["aud"] = "kafka"
-        token = jwt.encode(claims, key, "RS256", {"kid": "1"})
+        token = signed_token(claims, key, "RS256", {"kid": "1"})
         return Reply(200, {"access_token": token, "token_type": "Bearer", "expires_in": 3600})
 
     with http_stub(respond) as stub:

@@ -12,6 +12,7 @@ import pytest
 from harness.credentials import unsigned_token
 from harness.http_stub import Reply, http_stub
 from harness.secured_nodes import until
+from harness.signed_tokens import signed_token
 from ottla.runtime.bearer_tokens import TokenVerifier
 from ottla.security.identity import AuthenticationFailed
 from ottla.security.sasl.bearer import BearerSettings, ClaimRules
@@ -19,6 +20,7 @@ from ottla.settings.errors import SettingError
 
 jwt = pytest.importorskip("jwt")
 ec = pytest.importorskip("cryptography.hazmat.primitives.asymmetric.ec")
+ed25519 = pytest.importorskip("cryptography.hazmat.primitives.asymmetric.ed25519")
 rsa = pytest.importorskip("cryptography.hazmat.primitives.asymmetric.rsa")
 pytestmark = pytest.mark.slow
 
@@ -43,20 +45,37 @@ def accepts(verifier: TokenVerifier, token: str) -> bool:
 def test_only_signatures_of_published_keys_are_accepted() -> None:
     with http_stub(Reply(200, {"keys": [SHARED_JWK, OLD_JWK, NEW_JWK | {"use": "enc"}]})) as provider:
         verifier = verifier_of(provider.url)
-    valid = jwt.encode(CLAIMS, OLD, "RS256", {"kid": "old"})
+    valid = signed_token(CLAIMS, OLD, "RS256", {"kid": "old"})
     assert accepts(verifier, valid)
-    assert accepts(verifier, jwt.encode(CLAIMS, OLD, "RS256"))
+    assert accepts(verifier, signed_token(CLAIMS, OLD, "RS256"))
     header, _, signature = valid.split(".")
     forged = {
         "unsigned": unsigned_token(**CLAIMS),
         "other claims": f"{header}.{unsigned_token(**CLAIMS | {'exp': 999}).split('.')[1]}.{signature}",
-        "other key": jwt.encode(CLAIMS, NEW, "ES256", {"kid": "old"}),
-        "key for encryption": jwt.encode(CLAIMS, NEW, "ES256", {"kid": "new"}),
-        "other algorithm": jwt.encode(CLAIMS, OLD, "PS256", {"kid": "old"}),
-        "symmetric": jwt.encode(CLAIMS, jwt.PyJWK(SHARED_JWK).key, "HS256", {"kid": "shared"}),
-        "other audience": jwt.encode(CLAIMS | {"aud": "mail"}, OLD, "RS256"),
+        "other key": signed_token(CLAIMS, NEW, "ES256", {"kid": "old"}),
+        "key for encryption": signed_token(CLAIMS, NEW, "ES256", {"kid": "new"}),
+        "other algorithm": signed_token(CLAIMS, OLD, "PS256", {"kid": "old"}),
+        "symmetric": signed_token(CLAIMS, jwt.PyJWK(SHARED_JWK).key, "HS256", {"kid": "shared"}),
+        "other audience": signed_token(CLAIMS | {"aud": "mail"}, OLD, "RS256"),
     }
     assert [name for name, token in forged.items() if accepts(verifier, token)] == []
+
+
+@pytest.mark.parametrize(
+    ("key", "algorithm"),
+    [
+        *((OLD, algorithm) for algorithm in ("RS256", "RS384", "RS512", "PS256", "PS384", "PS512")),
+        (NEW, "ES256"),
+        (ec.generate_private_key(ec.SECP384R1()), "ES384"),
+        (ec.generate_private_key(ec.SECP521R1()), "ES512"),
+        (ed25519.Ed25519PrivateKey.generate(), "EdDSA"),
+    ],
+)
+def test_a_key_that_names_no_algorithm_allows_those_of_its_type(key: Any, algorithm: str) -> None:
+    published = jwt.get_algorithm_by_name(algorithm).to_jwk(key.public_key(), as_dict=True)
+    with http_stub(Reply(200, {"keys": [published]})) as provider:
+        verifier = verifier_of(provider.url)
+    assert accepts(verifier, signed_token(CLAIMS, key, algorithm))
 
 
 def test_a_field_of_any_type_is_rejected_cleanly() -> None:
@@ -64,12 +83,12 @@ def test_a_field_of_any_type_is_rejected_cleanly() -> None:
     values = [None, True, -1, 1e308, 10**400, "", "none", "\ud800", "x" * 9000, [], [[]], ["b64"], {}, {"a": {}}]
     with http_stub(Reply(200, {"keys": [OLD_JWK, NEW_JWK]})) as provider:
         verifier = verifier_of(provider.url)
-    _, claims, signature = jwt.encode(CLAIMS, NEW, "ES256").split(".")
+    _, claims, signature = signed_token(CLAIMS, NEW, "ES256").split(".")
     for name, value in product(("alg", "kid", "typ", "crit", "b64", "jwk"), values):
         header = base64.urlsafe_b64encode(json.dumps({"alg": "ES256", name: value}).encode()).rstrip(b"=").decode()
         assert not accepts(verifier, f"{header}.{claims}.{signature}"), (name, value)
     for name, value in product(("iss", "aud", "exp"), values):
-        token = jwt.PyJWS().encode(json.dumps(CLAIMS | {name: value}).encode(), NEW, "ES256")
+        token = signed_token(CLAIMS | {name: value}, NEW, "ES256")
         assert not accepts(verifier, token), (name, value)
 
 
@@ -78,7 +97,7 @@ def test_an_unknown_key_is_fetched_once() -> None:
         with http_stub(Reply(200, {"keys": [OLD_JWK]})) as provider:
             verifier = verifier_of(provider.url)
             provider.default = Reply(200, {"keys": [NEW_JWK]})
-            tokens = [jwt.encode(CLAIMS, NEW, "ES256", {"kid": name}) for name in ("new", "never", "nor this")]
+            tokens = [signed_token(CLAIMS, NEW, "ES256", {"kid": name}) for name in ("new", "never", "nor this")]
             await asyncio.gather(*map(verifier.fetch_key_for, tokens))
             assert [accepts(verifier, token) for token in tokens] == [True, False, False]
             assert len(provider.requests) == 2
@@ -88,7 +107,7 @@ def test_an_unknown_key_is_fetched_once() -> None:
 
 def test_keys_survive_an_outage_and_withdrawn_ones_end(caplog: pytest.LogCaptureFixture) -> None:
     async def scenario() -> None:
-        token = jwt.encode(CLAIMS, OLD, "RS256", {"kid": "old"})
+        token = signed_token(CLAIMS, OLD, "RS256", {"kid": "old"})
         with http_stub(Reply(200, {"keys": [OLD_JWK]})) as provider:
             verifier = verifier_of(provider.url, refresh_ms=5)
             provider.default = Reply(503)

@@ -17,6 +17,7 @@ import pytest
 
 from harness.http_stub import Reply, Request, Stub, http_stub
 from harness.secured_nodes import BOB, SASL, running
+from harness.signed_tokens import signed_token
 from ottla.cli.launch.services_process import open_socket, url_of
 from ottla.client import AuthenticationError
 from ottla.console import tokens
@@ -73,9 +74,9 @@ class FakeProvider:
         claims = {"iss": url, "sub": "ann", "iat": now, "exp": now + 3600, "jti": str(len(self.issued))}
         of_id = claims | {"aud": "ottla", "name": "Ann Smith", "nonce": form.get("code")} | self.id_claims
         made = {
-            "id_token": jwt.encode(of_id, signing_key(self.id_key), "ES256"),
+            "id_token": signed_token(of_id, signing_key(self.id_key), "ES256"),
             "refresh_token": f"planted-refresh-{len(self.issued)}",
-            "access_token": jwt.encode(
+            "access_token": signed_token(
                 claims | {"aud": "kafka"} | self.access_claims, signing_key("published"), "ES256"
             ),
         }
