@@ -99,7 +99,7 @@ def comparable(events: list[Event]) -> list[Event]:
 def normalize(payload: dict[str, Any]) -> None:
     if "status" in payload:
         (payload["data_collections"] or []).sort(key=str)
-        if payload["status"] == "BEGIN" and not MYSQL:  # Debezium has the time of the event before it.
+        if not MYSQL:  # Debezium gives BEGIN and END the time of the event before them.
             del payload["ts_ms"]
         return
     source = payload["source"]

@@ -1,5 +1,6 @@
 """Positions, restarts, gaps, and what the binlog can hold besides plain rows."""
 
+import time
 from typing import Any
 
 import pytest
@@ -53,6 +54,16 @@ def test_a_restart_within_a_transaction_loses_and_repeats_nothing(
         (record.value["status"], record.value["event_count"]) for record in records if "status" in record.value
     ]
     assert boundaries == [("BEGIN", None), ("END", 30), ("BEGIN", None), ("END", 1)]
+
+
+def test_the_end_of_a_transaction_has_the_time_of_its_commit(database: CdcDatabase) -> None:
+    database.sql(TABLE)
+    source = started(database.source({"provide.transaction.metadata": "true"}))
+    began = int(time.time())
+    database.sql("BEGIN", insert(1), "DO SLEEP(1)", "COMMIT")
+    end = source.read(3)[-1].value
+    assert end["status"] == "END"
+    assert began + 1 <= end["ts_ms"] / 1000 <= time.time()
 
 
 def test_a_purged_binlog_stops_the_connector_unless_it_may_take_a_snapshot(database: CdcDatabase) -> None:
