@@ -5,6 +5,7 @@ from typing import Final
 
 from msgspec import Struct
 
+from ottla.client._admin.metadata_lag import wait_until_gone, wait_until_listed
 from ottla.client._admin.routing import TIMEOUT_MS, ask_controller, ask_leaders, by_topic, outcome
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._errors import error_of, raise_for
@@ -111,6 +112,9 @@ async def create_topics(
     response: CreateTopicsResponse = await ask_controller(
         cluster, ApiKey.CREATE_TOPICS, request, lambda answer: [topic.error_code for topic in answer.topics]
     )
+    if not validate_only:
+        existing = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+        await wait_until_listed(cluster, [result.name for result in response.topics if result.error_code in existing])
     return {
         result.name: outcome(
             result.error_code,
@@ -138,6 +142,8 @@ async def delete_topics(cluster: Cluster, names: Iterable[str], *, timeout_ms: i
     response: DeleteTopicsResponse = await ask_controller(
         cluster, ApiKey.DELETE_TOPICS, request, lambda answer: [result.error_code for result in answer.responses]
     )
+    deleted = {result.name or "": result.topic_id for result in response.responses if not result.error_code}
+    await wait_until_gone(cluster, deleted)
     return {
         result.name or "": outcome(result.error_code, result.error_message, f"topic {result.name!r}", None)
         for result in response.responses

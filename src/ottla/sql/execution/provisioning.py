@@ -31,7 +31,6 @@ DEFAULT_RETENTION_MS: Final = 7 * 86_400_000
 """Kafka's default. The topic of a windowed table is kept longer if its windows are."""
 DEFAULT_MESSAGE_BYTES_MAX: Final = 1_048_588
 """Kafka's default for ``max.message.bytes``."""
-LISTING_BACKOFF_SECONDS: Final = (0.02, 0.05, 0.1, 0.2, 0.5, 1.0, 1.0, 2.0)
 CONTRACT_LOOKUP_SECONDS: Final = 3.0
 
 
@@ -91,7 +90,6 @@ async def provide_late_topic(query: Query, cluster: Cluster) -> None:
         config = _stated_config("delete", None if longest_ms == DEFAULT_RETENTION_MS else longest_ms)
         late = NewTopic(name, len(result.partitions), replicas_of(result), config)
         await create_with_size_limits(cluster.admin, [late], {name: RECORD_BYTES_MAX})
-        await _wait_until_listed(name, cluster)
 
 
 async def register_schemas(relation: Relation, cluster: Cluster) -> None:
@@ -305,12 +303,3 @@ async def _create_topic(topic: NewTopic, cluster: Cluster) -> None:
     result = (await cluster.admin.create_topics([topic]))[topic.name]
     if isinstance(result, KafkaError) and result.code is not ErrorCode.TOPIC_ALREADY_EXISTS:
         raise result
-    await _wait_until_listed(topic.name, cluster)
-
-
-async def _wait_until_listed(topic: str, cluster: Cluster) -> None:
-    """Wait until the next statement can find a new topic: Apache Kafka responds before brokers list it."""
-    for backoff_seconds in LISTING_BACKOFF_SECONDS:
-        if await cluster.find_topics(topic):
-            return
-        await asyncio.sleep(backoff_seconds)
