@@ -20,18 +20,24 @@ from ottla.wire.messages.metadata_response import MetadataResponse, MetadataResp
 WAIT_SECONDS: Final = 5.0
 
 
-async def wait_until_listed(cluster: Cluster, names: Collection[str]) -> None:
-    """Wait for topics that the controller has."""
-    await _wait(cluster, names, lambda topic: topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+async def wait_until_listed(cluster: Cluster, created: Mapping[str, Uuid]) -> None:
+    """Wait for topics that the controller has, given by name with their ids."""
+    await _wait(
+        cluster,
+        created,
+        lambda topic: topic.error_code == ErrorCode.UNKNOWN_TOPIC_OR_PARTITION or _has_other_id(topic, created),
+    )
 
 
 async def wait_until_gone(cluster: Cluster, deleted: Mapping[str, Uuid]) -> None:
     """Wait for the deletion of topics, given by name with their ids. A topic with another id was created since."""
+    await _wait(cluster, deleted, lambda topic: not (topic.error_code or _has_other_id(topic, deleted)))
 
-    def is_stale(topic: MetadataResponseTopic) -> bool:
-        return topic.error_code == ErrorCode.NONE and deleted.get(topic.name or "") in (topic.topic_id, Uuid.ZERO)
 
-    await _wait(cluster, deleted, is_stale)
+def _has_other_id(topic: MetadataResponseTopic, ids: Mapping[str, Uuid]) -> bool:
+    """Return False if either id is unknown: errors and older brokers give none."""
+    expected = ids.get(topic.name or "", Uuid.ZERO)
+    return Uuid.ZERO not in (expected, topic.topic_id) and expected != topic.topic_id
 
 
 async def _wait(cluster: Cluster, names: Collection[str], is_stale: Callable[[MetadataResponseTopic], bool]) -> None:

@@ -113,8 +113,9 @@ async def create_topics(
         cluster, ApiKey.CREATE_TOPICS, request, lambda answer: [topic.error_code for topic in answer.topics]
     )
     if not validate_only:
-        existing = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
-        await wait_until_listed(cluster, [result.name for result in response.topics if result.error_code in existing])
+        exists = (ErrorCode.NONE, ErrorCode.TOPIC_ALREADY_EXISTS)
+        created = {result.name: result.topic_id for result in response.topics if result.error_code in exists}
+        await wait_until_listed(cluster, created)
     return {
         result.name: outcome(
             result.error_code,
@@ -142,7 +143,8 @@ async def delete_topics(cluster: Cluster, names: Iterable[str], *, timeout_ms: i
     response: DeleteTopicsResponse = await ask_controller(
         cluster, ApiKey.DELETE_TOPICS, request, lambda answer: [result.error_code for result in answer.responses]
     )
-    deleted = {result.name or "": result.topic_id for result in response.responses if not result.error_code}
+    gone = (ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
+    deleted = {result.name or "": result.topic_id for result in response.responses if result.error_code in gone}
     await wait_until_gone(cluster, deleted)
     return {
         result.name or "": outcome(result.error_code, result.error_message, f"topic {result.name!r}", None)

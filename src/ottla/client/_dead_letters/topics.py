@@ -114,6 +114,7 @@ async def prepare_topic(
     is_writable = await may_write(cluster, name)
     if is_writable is None:
         await _create(cluster, name, sources, for_broker=for_broker)
+        is_writable = await may_write(cluster, name)
     while is_writable is None and not tries.over:
         await tries.pause()
         is_writable = await may_write(cluster, name)

@@ -19,7 +19,7 @@ from ottla.wire.messages.delete_topics_response import DeletableTopicResult, Del
 from ottla.wire.messages.metadata_response import MetadataResponseTopic
 
 LISTED = MetadataResponseTopic(name=TOPIC, topic_id=TOPIC_ID)
-CREATED_AGAIN = MetadataResponseTopic(name=TOPIC, topic_id=Uuid(b"scripted-topic-2"))
+NAMESAKE = MetadataResponseTopic(name=TOPIC, topic_id=Uuid(b"scripted-topic-2"))
 MISSING = MetadataResponseTopic(name=TOPIC, error_code=ErrorCode.UNKNOWN_TOPIC_OR_PARTITION)
 DENIED = MetadataResponseTopic(name=TOPIC, error_code=ErrorCode.TOPIC_AUTHORIZATION_FAILED)
 
@@ -28,6 +28,7 @@ def lagging(*answers: MetadataResponseTopic | None, code: ErrorCode = ErrorCode.
     """The broker describes the topic with each answer in turn, and then repeats the last. None is no answer."""
     cluster = ScriptedCluster()
     metadata = cluster.handlers[ApiKey.METADATA]
+    topic_id = TOPIC_ID if code is ErrorCode.NONE else Uuid.ZERO
 
     def describe(node: int, request: Any) -> Any:
         response = metadata(node, request)
@@ -37,10 +38,10 @@ def lagging(*answers: MetadataResponseTopic | None, code: ErrorCode = ErrorCode.
 
     cluster.handlers[ApiKey.METADATA] = describe
     cluster.handlers[ApiKey.CREATE_TOPICS] = lambda _node, _request: CreateTopicsResponse(
-        topics=[CreatableTopicResult(name=TOPIC, topic_id=TOPIC_ID, error_code=code)]
+        topics=[CreatableTopicResult(name=TOPIC, topic_id=topic_id, error_code=code)]
     )
     cluster.handlers[ApiKey.DELETE_TOPICS] = lambda _node, _request: DeleteTopicsResponse(
-        responses=[DeletableTopicResult(name=TOPIC, topic_id=TOPIC_ID, error_code=code)]
+        responses=[DeletableTopicResult(name=TOPIC, topic_id=topic_id, error_code=code)]
     )
     return cluster
 
@@ -57,12 +58,13 @@ def administer(cluster: ScriptedCluster, call: Callable[[Admin], Awaitable[Any]]
     return asyncio.run(asyncio.wait_for(main(), 30))
 
 
-def test_a_deleted_topic_is_not_found_afterwards() -> None:
+@pytest.mark.parametrize("code", [ErrorCode.NONE, ErrorCode.UNKNOWN_TOPIC_OR_PARTITION])
+def test_a_deleted_topic_is_not_found_afterwards(code: ErrorCode) -> None:
     async def delete_and_find(admin: Admin) -> object:
-        assert await admin.delete_topics([TOPIC]) == {TOPIC: None}
+        await admin.delete_topics([TOPIC])
         return await admin.find_topics([TOPIC])
 
-    cluster = lagging(LISTED, LISTED, MISSING)
+    cluster = lagging(LISTED, LISTED, MISSING, code=code)
     assert administer(cluster, delete_and_find) == {}
     assert not any(request.allow_auto_topic_creation for request in cluster.asked(ApiKey.METADATA))
 
@@ -76,8 +78,14 @@ def test_a_created_topic_is_found_afterwards(code: ErrorCode) -> None:
     assert administer(lagging(MISSING, MISSING, LISTED, code=code), create_and_find) == [TOPIC]
 
 
+def test_a_created_topic_is_not_mistaken_for_an_earlier_one_of_its_name() -> None:
+    cluster = lagging(NAMESAKE, MISSING, LISTED)
+    administer(cluster, lambda admin: admin.create_topic(TOPIC))
+    assert lookups(cluster) == 3
+
+
 def test_a_deletion_does_not_wait_for_a_topic_that_a_producer_has_created_again() -> None:
-    cluster = lagging(LISTED, CREATED_AGAIN)
+    cluster = lagging(LISTED, NAMESAKE)
     assert administer(cluster, lambda admin: admin.delete_topics([TOPIC])) == {TOPIC: None}
     assert lookups(cluster) == 2
 
