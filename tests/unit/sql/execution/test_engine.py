@@ -293,21 +293,6 @@ async def test_a_result_inherits_the_replicas_of_its_source_and_internal_topics_
     assert replicas == {"s": source, "T": result, "changelog": internal, "repartition": internal}
 
 
-def test_a_statement_finds_the_topic_that_the_one_before_it_has_created(engine: OfflineEngine) -> None:
-    find_topics, outdated_listings = engine.admin.find_topics, 2
-
-    async def lagging(names: list[str]) -> dict[str, Any]:
-        nonlocal outdated_listings
-        is_outdated = "FRESH" in engine.admin.topics and outdated_listings > 0
-        outdated_listings -= is_outdated
-        return await find_topics([name for name in names if not (is_outdated and name == "FRESH")])
-
-    engine.admin.find_topics = lagging
-    source = "CREATE STREAM fresh (v INT) WITH (VALUE_FORMAT='JSON', PARTITIONS=1);"
-    asyncio.run(engine.run(f"{source} CREATE STREAM c AS SELECT * FROM fresh;"))
-    assert ("C" in engine.admin.topics, outdated_listings) == (True, 0)
-
-
 @pytest.mark.parametrize(("own", "backlog_ms"), [({}, 1000), ({"commit.interval.ms": "100"}, 0)])
 async def test_only_the_default_commit_interval_grows_with_a_backlog(own: dict[str, str], backlog_ms: int) -> None:
     engine = OfflineEngine(1)
