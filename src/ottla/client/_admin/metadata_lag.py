@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Final
 
 from ottla.client._cluster.cluster import Cluster
+from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import Retries
 from ottla.model import Uuid
 from ottla.wire.apis import ApiKey
@@ -52,3 +53,5 @@ async def _wait(cluster: Cluster, names: Collection[str], is_stale: Callable[[Me
                 names = [topic.name or "" for topic in response.topics if is_stale(topic)]
                 if names:
                     await tries.pause()
+    if names and not cluster.closed:
+        logger.warning("no broker has shown yet that these topics were created or deleted: %s", ", ".join(names))

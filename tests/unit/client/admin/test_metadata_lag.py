@@ -105,7 +105,8 @@ def test_nothing_is_looked_up_after_a_validation_or_a_refusal() -> None:
 
 @pytest.mark.parametrize("answer", [LISTED, None], ids=["stale", "silent"])
 def test_a_deletion_is_reported_although_the_broker_never_shows_it(
-    answer: MetadataResponseTopic | None, monkeypatch: pytest.MonkeyPatch
+    answer: MetadataResponseTopic | None, monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture
 ) -> None:
     monkeypatch.setattr(metadata_lag, "WAIT_SECONDS", 0.1)
     assert administer(lagging(answer), lambda admin: admin.delete_topics([TOPIC])) == {TOPIC: None}
+    assert f"created or deleted: {TOPIC}" in caplog.text
