@@ -109,6 +109,7 @@ def _fetch_keys(url: str) -> list["PyJWK"]:
         raise SettingError(URL_KEY, f"the keys cannot be fetched: {error}") from None
     keys = []
     for fields in published:
+        fields.pop("d", None)  # It makes PyJWT load a key pair as a private key, which cannot verify RSA signatures.
         for algorithm in _ALGORITHMS.get(str(fields.get("kty")), ()):
             if fields.get("alg", algorithm) == algorithm and fields.get("use", "sig") == "sig":
                 with suppress(jwt.PyJWTError, ValueError, TypeError):

@@ -78,6 +78,19 @@ def test_a_key_that_names_no_algorithm_allows_those_of_its_type(key: Any, algori
     assert accepts(verifier, signed_token(CLAIMS, key, algorithm))
 
 
+@pytest.mark.parametrize(
+    ("key", "algorithm"), [(OLD, "RS256"), (NEW, "ES256"), (ed25519.Ed25519PrivateKey.generate(), "EdDSA")]
+)
+def test_a_key_pair_in_the_key_set_verifies_with_its_public_key(key: Any, algorithm: str) -> None:
+    pair = jwt.get_algorithm_by_name(algorithm).to_jwk(key, as_dict=True)
+    with http_stub(Reply(200, {"keys": [pair]})) as provider:
+        verifier = verifier_of(provider.url)
+    valid = signed_token(CLAIMS, key, algorithm)
+    assert accepts(verifier, valid)
+    header, _, signature = valid.split(".")
+    assert not accepts(verifier, f"{header}.{unsigned_token(**CLAIMS | {'exp': 999}).split('.')[1]}.{signature}")
+
+
 def test_a_field_of_any_type_is_rejected_cleanly() -> None:
     """The header is read before the signature is verified, so any client chooses its content."""
     values = [None, True, -1, 1e308, 10**400, "", "none", "\ud800", "x" * 9000, [], [[]], ["b64"], {}, {"a": {}}]
