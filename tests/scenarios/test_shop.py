@@ -48,12 +48,32 @@ def test_the_rules_of_wallets(earned: int, spent: list[int], breach: str | None)
 
 def test_a_leak_does_not_level_off() -> None:
     level = [
-        resources.Sample(100 + min(step, 20), 50 + step % 3, 1000 * step, max(9000 - 900 * step, 50), {})
+        resources.Sample({"broker": 100 + min(step, 20)}, 50 + step % 3, 1000 * step, max(9000 - 900 * step, 50), {})
         for step in range(60)
     ]
-    leaking = [resources.Sample(100 + step, 50 + step, step**3, 90 + step, {}) for step in range(60)]
+    leaking = [resources.Sample({"broker": 100 + step}, 50 + step, step**3, 90 + step, {}) for step in range(60)]
     assert list(resources.growth_breaches("node", level)) == []
     assert len(list(resources.growth_breaches("node", leaking))) == 4
+
+
+@pytest.mark.parametrize(
+    ("earlier", "later", "breach"),
+    [
+        ({"broker": 99}, {"broker": 99, "decoder": 22}, None),
+        ({"broker": 99}, {"broker": 99, "decoder": 22, "cleaner": 22}, "starts on demand grew from 0 to 44 MiB"),
+        ({"broker": 99, "decoder": 22}, {"broker": 120}, "the memory of node grew from 99 to 120 MiB"),
+        ({"worker 1": 99}, {"worker 2": 150}, "starts on demand grew from 99 to 150 MiB"),
+    ],
+)
+def test_a_process_that_comes_and_goes_neither_is_a_leak_nor_hides_one(
+    earlier: dict[str, int], later: dict[str, int], breach: str | None
+) -> None:
+    samples = [
+        resources.Sample({process: size * resources.MIB for process, size in mib.items()}, 0, 0, 0, {})
+        for mib in (earlier, earlier, later)
+    ]
+    breaches = list(resources.growth_breaches("node", samples))
+    assert [breach in text for text in breaches] == [True] if breach else not breaches
 
 
 def test_a_slow_leak_of_one_process_is_named() -> None:
@@ -66,7 +86,7 @@ def test_a_slow_leak_of_one_process_is_named() -> None:
         }
         if minute > 12:
             mib["started later"] = minute
-        return resources.Sample(0, 0, 0, 0, {name: round(size * resources.MIB) for name, size in mib.items()})
+        return resources.Sample({}, 0, 0, 0, {name: round(size * resources.MIB) for name, size in mib.items()})
 
     samples = [sample_at(second / 60) for second in range(0, 24 * 60, round(resources.SAMPLE_SECONDS))]
     named = [text.partition(" of node")[0] for text in resources.leaks("node", samples)]

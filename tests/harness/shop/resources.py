@@ -23,6 +23,8 @@ RESERVE = ".ottla_reserve"
 """Its fixed size would hide the growth of the other files."""
 SAMPLE_SECONDS = 10.0
 MEMORY_GROWTH_MAX = 0.1
+ON_DEMAND_GROWTH_BYTES_MAX = 32 * MIB
+"""A broker's decoder and its log cleaner come and go, with about 22 MiB each. One more is no growth, two are."""
 LEAK_BYTES_PER_MINUTE = MIB
 """Bounded caches of keys and the fragmentation of the heap add up to half of that in the first half hour."""
 PERIODS = 6
@@ -37,7 +39,8 @@ CLEANED_GROWTH_MAX = 0.05
 class Sample(NamedTuple):
     """The use of a program together with its child processes."""
 
-    resident_bytes: int
+    resident_bytes: dict[str, int]
+    """Of each of the processes."""
     descriptors: int
     kept_bytes: int
     cleaned_bytes: int
@@ -52,13 +55,14 @@ def take_samples(shop: Shop) -> dict[str, Sample]:
     for program in shop.programs:
         if program.process is None:
             continue
-        resident_bytes = descriptors = 0
-        anonymous = {}
+        descriptors = 0
+        resident, anonymous = {}, {}
         for pid in (program.process.pid, *descendants(program.process.pid)):
             with suppress(FileNotFoundError, ProcessLookupError):
-                resident_bytes += usage(pid).resident_bytes
+                process = f"{_module_of(pid)} {pid}"
+                resident[process] = usage(pid).resident_bytes
                 descriptors += len(os.listdir(f"/proc/{pid}/fd"))
-                anonymous[f"{_module_of(pid)} {pid}"] = anonymous_bytes(pid)
+                anonymous[process] = anonymous_bytes(pid)
         kept_bytes = _disk_bytes(shop.backup_location) if program is shop.backup else 0
         cleaned_bytes = 0
         for entry in directories[program.name].iterdir() if program.name in directories else ():
@@ -66,16 +70,16 @@ def take_samples(shop: Shop) -> dict[str, Sample]:
                 kept_bytes += _disk_bytes(entry)
             elif entry.name != RESERVE:
                 cleaned_bytes += _disk_bytes(entry)
-        samples[program.name] = Sample(resident_bytes, descriptors, kept_bytes, cleaned_bytes, anonymous)
+        samples[program.name] = Sample(resident, descriptors, kept_bytes, cleaned_bytes, anonymous)
     return samples
 
 
 def growth_breaches(name: str, samples: Sequence[Sample]) -> Iterator[str]:
     """Compare the thirds of a time without faults. The first allows restarted programs to fill their caches."""
     third = len(samples) // 3
-    first, middle, last = (_typical(samples[start : start + third]) for start in (0, third, 2 * third))
-    if last.resident_bytes > middle.resident_bytes * (1 + MEMORY_GROWTH_MAX):
-        yield f"the memory of {name} grew from {middle.resident_bytes // MIB} to {last.resident_bytes // MIB} MiB"
+    thirds = [samples[start : start + third] for start in (0, third, 2 * third)]
+    first, middle, last = map(_typical, thirds)
+    yield from _memory_breaches(name, thirds[1], thirds[2])
     if last.descriptors > middle.descriptors * (1 + DESCRIPTOR_GROWTH_MAX) + DESCRIPTORS_OF_CLIENTS:
         yield f"the descriptors of {name} grew from {middle.descriptors} to {last.descriptors}"
     earlier, later = middle.kept_bytes - first.kept_bytes, last.kept_bytes - middle.kept_bytes
@@ -83,6 +87,18 @@ def growth_breaches(name: str, samples: Sequence[Sample]) -> Iterator[str]:
         yield f"the records that {name} keeps grew by {earlier // MIB} MiB, and then by {later // MIB} MiB"
     if last.cleaned_bytes - middle.cleaned_bytes > samples[0].cleaned_bytes * CLEANED_GROWTH_MAX:
         yield f"the other files of {name} grew from {middle.cleaned_bytes // MIB} to {last.cleaned_bytes // MIB} MiB"
+
+
+def _memory_breaches(name: str, earlier: Sequence[Sample], later: Sequence[Sample]) -> Iterator[str]:
+    """Judge the processes that ran all the time apart from those that were started on demand."""
+    processes = [set(sample.resident_bytes) for sample in (*earlier, *later)]
+    lasting = set.intersection(*processes)
+    before, after = (_typical_resident_bytes(samples, lasting) for samples in (earlier, later))
+    if after > before * (1 + MEMORY_GROWTH_MAX):
+        yield f"the memory of {name} grew from {before // MIB} to {after // MIB} MiB"
+    before, after = (_typical_resident_bytes(samples, set.union(*processes) - lasting) for samples in (earlier, later))
+    if after - before > ON_DEMAND_GROWTH_BYTES_MAX:
+        yield f"the processes that {name} starts on demand grew from {before // MIB} to {after // MIB} MiB"
 
 
 def leaks(name: str, samples: Sequence[Sample]) -> Iterator[str]:
@@ -103,7 +119,7 @@ def leaks(name: str, samples: Sequence[Sample]) -> Iterator[str]:
 
 def describe(samples: dict[str, Sample]) -> str:
     return "; ".join(
-        f"{name} {sample.resident_bytes // MIB} MiB "
+        f"{name} {sum(sample.resident_bytes.values()) // MIB} MiB "
         f"(anonymous {' + '.join(f'{size / MIB:.1f}' for size in sample.anonymous_bytes.values())}), "
         f"{sample.descriptors} fds, disk {sample.kept_bytes // MIB} MiB kept + {sample.cleaned_bytes // MIB} MiB"
         for name, sample in samples.items()
@@ -112,12 +128,16 @@ def describe(samples: dict[str, Sample]) -> str:
 
 def _typical(samples: Sequence[Sample]) -> Sample:
     return Sample(
-        resident_bytes=median_low(sample.resident_bytes for sample in samples),
+        resident_bytes={},
         descriptors=median_low(sample.descriptors for sample in samples),
         kept_bytes=median_low(sample.kept_bytes for sample in samples),
         cleaned_bytes=median_low(sample.cleaned_bytes for sample in samples),
         anonymous_bytes={},
     )
+
+
+def _typical_resident_bytes(samples: Sequence[Sample], processes: set[str]) -> int:
+    return median_low(sum(sample.resident_bytes.get(process, 0) for process in processes) for sample in samples)
 
 
 def _module_of(pid: int) -> str:
