@@ -31,7 +31,14 @@ class Time(int):
     __slots__ = ()
 
 
+class Cents(str):
+    """A decimal of scale 2 as JSON has it: its unscaled bytes in Base64."""
+
+    __slots__ = ()
+
+
 SCHEMAS: dict[type, dict[str, Any]] = {
+    Cents: {"type": "bytes", "name": "org.apache.kafka.connect.data.Decimal", "parameters": {"scale": "2"}},
     bool: {"type": "boolean"},
     int: {"type": "int32"},
     float: {"type": "double"},

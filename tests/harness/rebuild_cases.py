@@ -5,7 +5,7 @@ from typing import Any, Protocol
 
 import pytest
 
-from harness.change_pipeline import Pipeline, lose_a_delete_in_a_restore, miss_a_tombstone, rename_key
+from harness.change_pipeline import Cents, Pipeline, lose_a_delete_in_a_restore, miss_a_tombstone, rename_key
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import held_tables, plan, rebuild
 
@@ -109,6 +109,23 @@ def a_key_from_values_can_change_again(store: Store) -> None:
             copy.write(key, id=number, n=number + 10)
             copy.settle()
     assert values(store, "id", "n") == [(0, 10), (1, 11), (2, 12)]
+
+
+def a_row_whose_key_got_a_new_scale_is_deleted_under_its_old_key(store: Store) -> None:
+    one = Cents("ZA==")
+    with Pipeline(store.settings) as copy, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(plan, "SNAPSHOT_SECONDS", 0.0)
+        copy.write(id=1, n=1)
+        copy.write(id=2, n=2)
+        copy.settle()
+        copy.write(id=one, n=10)
+        copy.settle()
+        assert values(store, "n") == [(2,), (10,)]
+        copy.delete(id=1)
+        copy.delete(id=2)
+        copy.write(id=one, n=11)
+        copy.settle()
+    assert values(store, "n") == [(11,)]
 
 
 def foreign_rows_are_removed_only_on_request(store: Store) -> None:
@@ -228,6 +245,7 @@ CASES: list[Callable[[Store], None]] = [
     rows_get_the_new_key_from_their_values_without_a_backfill,
     a_deleted_row_stays_deleted_when_rows_without_the_new_key_are_given_up,
     a_key_from_values_can_change_again,
+    a_row_whose_key_got_a_new_scale_is_deleted_under_its_old_key,
     foreign_rows_are_removed_only_on_request,
     a_row_that_is_added_during_a_rebuild_is_not_lost,
     a_users_table_waits_alone_and_is_built_anew_once_dropped,

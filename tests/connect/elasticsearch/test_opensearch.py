@@ -50,6 +50,7 @@ def test_sinks_against_opensearch(server: OpenSearch, monkeypatch: pytest.Monkey
     cases = [
         rebuild_cases.several_tasks_follow_a_new_key_and_new_types,
         rebuild_cases.a_users_table_waits_alone_and_is_built_anew_once_dropped,
+        rebuild_cases.a_row_whose_key_got_a_new_scale_is_deleted_under_its_old_key,
         aliases_settings_and_mappings_are_carried_over,
         another_writers_field_makes_a_rebuild_wait,
     ]

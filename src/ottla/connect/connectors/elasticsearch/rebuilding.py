@@ -14,6 +14,7 @@ from msgspec.structs import replace
 from ottla.connect.api import SinkContext, TopicPartition
 from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, TableError, describe_record
 from ottla.connect.connectors.changes.rebuilding import absence
+from ottla.connect.connectors.changes.rebuilding.notations import stored_key_converter
 from ottla.connect.connectors.changes.rebuilding.positions import Position
 from ottla.connect.connectors.changes.rebuilding.rebuild import Steps
 from ottla.connect.connectors.changes.rebuilding.records import general_type, key_of, row_of, struct_for
@@ -63,7 +64,7 @@ class IndexTarget:
         self._new: str | None = None
         self._new_state = CopyState(key={}, types={})
         self._old = ""
-        self._old_key: list[str] = []
+        self._old_key: dict[str, str] = {}
         self._generation = generation
         self._stop_writers()
 
@@ -82,16 +83,20 @@ class IndexTarget:
 
     def old_keys(self) -> Generator[Iterable[str], None, None]:
         if (state := state_in(self._cluster.mapping(self._name) or {})) is not None:
-            self._old_key = list(state.key)
+            self._old_key = state.key
             yield from self._cluster.document_ids(self._name)
 
     def old_keys_of(self, changes: Sequence[Change]) -> Iterator[str]:
         for change in changes:
             yield id_of(change.record)
-            # An earlier rebuild may have taken the document's key from its values.
+            # An earlier rebuild may have taken the document's key from its values, and written it in its notation.
             row = row_of(change)
             with suppress(KeyError, ValueError):
-                yield id_of(replace(change.record, key={name: row[name] for name in self._old_key}))
+                key = {name: row[name] for name in self._old_key}
+                for field in change.layout.fields:
+                    if field.name in key and (convert := stored_key_converter(field.type, self._old_key[field.name])):
+                        key[field.name] = convert(key[field.name])
+                yield id_of(replace(change.record, key=key))
 
     def load(self, samples: Sequence[Change], batches: Iterable[Sequence[Change]]) -> Steps:
         self._drop_leftovers()

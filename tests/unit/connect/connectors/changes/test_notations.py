@@ -8,7 +8,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from ottla.connect.api import DataType
-from ottla.connect.connectors.changes.rebuilding.notations import key_converter, key_writer
+from ottla.connect.connectors.changes.families import type_of
+from ottla.connect.connectors.changes.rebuilding.notations import key_converter, key_writer, stored_key_converter
 
 EXACT = Context(prec=100)
 VARIABLE = DataType("struct", name="io.debezium.data.VariableScaleDecimal")
@@ -54,6 +55,24 @@ def test_times_change_their_unit_and_never_become_numbers() -> None:
     assert (convert(-7), convert(None)) == (-7000, None)
     assert key_writer(MILLISECONDS)(7) == key_writer(MICROSECONDS)(7000) != key_writer(MICROSECONDS)(7)
     assert key_converter(MILLISECONDS, DataType("int64")) is None
+
+
+@pytest.mark.parametrize(
+    ("old", "new"),
+    [
+        *((DataType("decimal", scale=7), new) for new in NUMBERS),
+        (MILLISECONDS, MICROSECONDS),
+        (MICROSECONDS, MILLISECONDS),
+        (MICROSECONDS, DataType("int64", name="io.debezium.time.NanoTimestamp")),
+        (DataType("int64", name="io.debezium.time.MicroTime"), DataType("int32", name="io.debezium.time.Time")),
+    ],
+)
+def test_the_stored_name_of_a_type_gives_its_notation(old: DataType, new: DataType) -> None:
+    by_name, by_type = stored_key_converter(old, type_of(new, is_key=True)), key_converter(old, new)
+    assert by_name is not None
+    assert by_type is not None
+    assert repr(by_name(7000)) == repr(by_type(7000))
+    assert stored_key_converter(old, "text") is None
 
 
 def test_an_absurd_scale_is_refused_before_it_is_computed() -> None:

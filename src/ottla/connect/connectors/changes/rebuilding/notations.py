@@ -3,12 +3,13 @@
 A rebuild writes the keys of outdated records in the table's notation, so that later records find their rows.
 """
 
+import re
 from collections.abc import Callable
 from decimal import Decimal
 from fractions import Fraction
 from functools import lru_cache
 from operator import index
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 from ottla.connect.api import DataType
 from ottla.connect.connectors.changes.families import family_of, type_of
@@ -18,11 +19,23 @@ from ottla.formats.types.debezium import (
     INFINITE_MICROSECONDS,
     INFINITE_TIMESTAMP,
     NANOSECONDS,
+    TIME,
     VARIABLE_SCALE_DECIMAL,
     logical_type,
 )
 from ottla.formats.types.model import INTEGER_BITS
 from ottla.formats.values.decimals import DIGITS_MAX, unscaled_bytes
+
+_TYPES_WITHOUT_SCALE: Final = (
+    DataType("int64"),
+    DataType("struct", name=VARIABLE_SCALE_DECIMAL),
+    DataType("int32", name=f"{TIME}Time"),
+    *(
+        DataType("int64", name=TIME + name)
+        for name in ("MicroTime", "NanoTime", "Timestamp", "MicroTimestamp", "NanoTimestamp")
+    ),
+)
+"""One type for each notation other than a decimal's."""
 
 
 class _Notation(NamedTuple):
@@ -43,6 +56,14 @@ def key_converter(old: DataType, new: DataType) -> Convert | None:
     if type_of(old, is_key=True) == type_of(new, is_key=True):
         return None
     return lambda value: None if value is None else target.write(Fraction(source.read(value)))
+
+
+@lru_cache(LAYOUTS_MAX)
+def stored_key_converter(old: DataType, stored: str) -> Convert | None:
+    """Return the ``key_converter`` to a type of which a copy has stored only the ``type_of``."""
+    scale = re.fullmatch(r"number \(scale (-?\d+)\)", stored)
+    types = (DataType("decimal", scale=int(scale[1])),) if scale else _TYPES_WITHOUT_SCALE
+    return next((key_converter(old, new) for new in types if type_of(new, is_key=True) == stored), None)
 
 
 @lru_cache(LAYOUTS_MAX)
