@@ -59,6 +59,11 @@ def copies_to_drop(status: str) -> list[str]:
     return sorted(set(re.findall(r"(\w+) is being rebuilt, [^;]+ rename or drop the copy", status)))
 
 
+def tables_to_leave_out(status: str) -> list[str]:
+    """Return the tables whose topics a sink advises to leave out if they are gone."""
+    return sorted(set(re.findall(r"(\w+) is being rebuilt, [^;]+ leave its topic out", status)))
+
+
 def tables_with_keyless_events(status: str) -> list[str]:
     """Return the tables for which a sink advises to move its offsets."""
     return sorted(set(re.findall(r"(?:events in|cannot write) \S+\.(\w+)[^;]+; [^;]+ move the offsets past", status)))

@@ -20,7 +20,14 @@ from harness.histories.databases import DRIVER_ERRORS, Database, Row, SourceTabl
 from harness.histories.decoding import decode, fold
 from harness.histories.history import History, Step
 from harness.histories.outcome import CounterexampleError, Outcome, generalized
-from harness.histories.remedies import Remedy, advised, copies_to_drop, is_warranted, tables_with_keyless_events
+from harness.histories.remedies import (
+    Remedy,
+    advised,
+    copies_to_drop,
+    is_warranted,
+    tables_to_leave_out,
+    tables_with_keyless_events,
+)
 from harness.histories.servers import Servers, database_server
 from harness.histories.sinks import Sink
 from harness.histories.steps.table_ddl import KEYLESS_PREFIX
@@ -310,6 +317,14 @@ class Trial:
         existing = map(self._topic, self._database.table_names())
         return bool(re.search("unchanged|__unavailable", status)) and sink.unfinished_topics.isdisjoint(existing)
 
+    def _leave_out_dropped_tables(self, sink: Sink, status: str) -> bool:
+        """Follow that advice for tables that were dropped before their backfill. Return False if there are none."""
+        dropped = sink.unfinished_topics - set(map(self._topic, self._database.table_names()))
+        topics = sorted(dropped & set(map(self._topic, tables_to_leave_out(status))))
+        self.remedies += [f"leave out the topic {topic}" for topic in topics]
+        sink.leave_out(topics)
+        return bool(topics)
+
     def _move_offsets(self, sink: Sink, status: str) -> bool:
         """Follow that advice where the sink cannot help itself. Return False if there is nothing to do."""
         topics = list(filter(self._lacks_snapshot_in_a_partition, map(self._topic, tables_with_keyless_events(status))))
@@ -359,6 +374,8 @@ class Trial:
             consume = partial(sink.consume, partial(self._attend, target), batch_sizes, place)
             problem = consume()
             if problem and self._move_offsets(sink, problem):
+                problem = consume()
+            if problem and self._leave_out_dropped_tables(sink, problem):
                 problem = consume()
             if problem and self._lacks_only_dropped_values(sink, problem):
                 self.remedies += [f"delete the topic {topic}" for topic in sorted(sink.unfinished_topics)]

@@ -56,6 +56,10 @@ class Sink:
     def unfinished_topics(self) -> set[str]:
         return {partition.topic for partition, end in self._ends.items() if self._committed[partition] != end}
 
+    def leave_out(self, topics: Collection[str]) -> None:
+        self._ends = {partition: end for partition, end in self._ends.items() if partition.topic not in topics}
+        self._committed = {partition: self._committed[partition] for partition in self._ends}
+
     def move_past_keyless_records(self, topic: str) -> None:
         for record in self._topics.records(topic):
             partition = TopicPartition(topic, record.partition)

@@ -5,6 +5,8 @@ from typing import Final
 from ottla.connect.api import SinkRecord
 
 SNAPSHOT_REMEDY: Final = "take a snapshot of the source's table"
+MISFIT_REMEDY: Final = f"{SNAPSHOT_REMEDY}, or if that is gone, leave its topic out of this connector"
+"""For an outdated row that a rebuilt table cannot take. Dropping the copy would not help."""
 
 
 class TableError(Exception):
