@@ -7,12 +7,11 @@ import json
 import random
 import re
 import shutil
-import socket
 import threading
 import time
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from subprocess import Popen
 from typing import Self
@@ -270,7 +269,7 @@ def _apache_start(directory: Path) -> Start:
 def _ottla_start(directory: Path, launcher: list[str]) -> Start:
     """Use the command that users have: `ottla start --brokers 3`."""
     directory.mkdir()
-    port, running = _ports_in_a_row(), list[Popen[bytes]]()
+    port, running = free_port(count=COUNT), list[Popen[bytes]]()
     command = [*launcher, "start", "--brokers", str(COUNT), "--port", str(port), "--services", "none"]
 
     def begin() -> str:
@@ -287,16 +286,6 @@ def _ottla_start(directory: Path, launcher: list[str]) -> Start:
         return [parent, *map(int, re.findall(r"\d+", children))]
 
     return begin, stop, processes
-
-
-def _ports_in_a_row() -> int:
-    """Return the first of as many free ports as there are brokers."""
-    while True:
-        port = free_port()
-        with ExitStack() as stack, suppress(OSError):
-            for step in range(1, COUNT):
-                stack.enter_context(socket.create_server(("127.0.0.1", port + step)))
-            return port
 
 
 LINES: dict[str, tuple[Callable[[Clusters, str], Values], tuple[str, ...]]] = {

@@ -173,7 +173,7 @@ def start_fails(data: Path, *options: str) -> subprocess.CompletedProcess[str]:
 
 
 def test_the_port_of_a_node_that_is_taken_is_named(tmp_path: Path) -> None:
-    port = free_port()
+    port = free_port(count=3)
     with socket.create_server(("127.0.0.1", port + 1)):
         done = start_fails(tmp_path / "data", "--brokers", "3", "--port", str(port))
     assert done.returncode == 1

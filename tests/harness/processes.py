@@ -81,18 +81,20 @@ _RESERVATIONS_MAX = 100
 _reservations: deque[socket.socket] = deque()
 
 
-def free_port() -> int:
-    """Return a free port that neither the kernel nor another test process gives away.
+def free_port(count: int = 1) -> int:
+    """Return the first of ``count`` free ports in a row that neither the kernel nor another test process gives away.
 
     So a node that is restarted gets its port again, and a port on which nothing listens stays closed.
     """
     while True:
-        port = random.SystemRandom().randrange(*PORTS)  # tidy: with one seed, all processes would try the same ports
-        with socket.socket() as probe, contextlib.suppress(OSError):
-            # Reserve first: the probe would disturb a node of another process that binds its port just now.
-            reserve_port(port)
-            probe.bind(("127.0.0.1", port))
-            return port
+        first = random.SystemRandom().randrange(*PORTS)  # tidy: with one seed, all processes would try the same ports
+        with contextlib.suppress(OSError):
+            for port in range(first, first + count):
+                # Reserve first: the probe would disturb a node of another process that binds its port just now.
+                reserve_port(port)
+                with socket.socket() as probe:
+                    probe.bind(("127.0.0.1", port))
+            return first
 
 
 def reserve_port(port: int) -> None:

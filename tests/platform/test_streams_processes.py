@@ -4,11 +4,9 @@ from __future__ import annotations
 
 import os
 import signal
-import socket
 import subprocess
 import sys
 from collections.abc import Callable, Iterator
-from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from urllib.error import HTTPError
@@ -47,20 +45,12 @@ if __name__ == "__main__":
 """
 
 
-def adjacent_ports() -> int:
-    """Return the first of two free ports."""
-    while True:
-        port = free_port()
-        with suppress(OSError), socket.create_server(("127.0.0.1", port + 1)):
-            return port
-
-
 class Supervised:
     """An application of two processes, with two input partitions."""
 
     def __init__(self, name: str, admin: Admin, bootstrap: str, directory: Path) -> None:
         self.name, self.admin, self.bootstrap, self.directory = name, admin, bootstrap, directory
-        self.port = adjacent_ports()
+        self.port = free_port(count=2)
         self.started: list[subprocess.Popen[bytes]] = []
         (directory / "program.py").write_text(PROGRAM.format(name=name, bootstrap=bootstrap, http=self.port))
         run(create(bootstrap, {f"{name}-in": 2}))

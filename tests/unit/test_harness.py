@@ -120,11 +120,12 @@ def test_too_much_work_is_stopped_although_the_code_handles_all_errors():
         count(-1)
 
 
-def test_a_free_port_is_reserved_and_can_be_used():
-    port = processes.free_port()
-    with pytest.raises(OSError, match="in use"):
-        processes.reserve_port(port)
-    socket.create_server(("127.0.0.1", port)).close()
+def test_free_ports_are_reserved_and_can_be_used():
+    first = processes.free_port(count=3)
+    for port in range(first, first + 3):
+        with pytest.raises(OSError, match="in use"):
+            processes.reserve_port(port)
+        socket.create_server(("127.0.0.1", port)).close()
 
 
 def test_the_guarded_ports_are_the_defaults_of_the_product():
