@@ -62,7 +62,6 @@ def test_a_leak_does_not_level_off() -> None:
         ({"broker": 99}, {"broker": 99, "decoder": 22}, None),
         ({"broker": 99}, {"broker": 99, "decoder": 22, "cleaner": 22}, "starts on demand grew from 0 to 44 MiB"),
         ({"broker": 99, "decoder": 22}, {"broker": 120}, "the memory of node grew from 99 to 120 MiB"),
-        ({"worker 1": 99}, {"worker 2": 150}, "starts on demand grew from 99 to 150 MiB"),
     ],
 )
 def test_a_process_that_comes_and_goes_neither_is_a_leak_nor_hides_one(

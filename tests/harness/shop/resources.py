@@ -7,6 +7,7 @@ A slow leak is small beside the memory of a whole node, so the anonymous memory 
 """
 
 import os
+from collections import Counter
 from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from itertools import pairwise
@@ -40,7 +41,7 @@ class Sample(NamedTuple):
     """The use of a program together with its child processes."""
 
     resident_bytes: dict[str, int]
-    """Of each of the processes."""
+    """Of all processes that run each module, so that a replaced worker is compared with its predecessor."""
     descriptors: int
     kept_bytes: int
     cleaned_bytes: int
@@ -56,13 +57,14 @@ def take_samples(shop: Shop) -> dict[str, Sample]:
         if program.process is None:
             continue
         descriptors = 0
-        resident, anonymous = {}, {}
+        resident: Counter[str] = Counter()
+        anonymous = {}
         for pid in (program.process.pid, *descendants(program.process.pid)):
             with suppress(FileNotFoundError, ProcessLookupError):
-                process = f"{_module_of(pid)} {pid}"
-                resident[process] = usage(pid).resident_bytes
+                module = _module_of(pid)
+                resident[module] += usage(pid).resident_bytes
                 descriptors += len(os.listdir(f"/proc/{pid}/fd"))
-                anonymous[process] = anonymous_bytes(pid)
+                anonymous[f"{module} {pid}"] = anonymous_bytes(pid)
         kept_bytes = _disk_bytes(shop.backup_location) if program is shop.backup else 0
         cleaned_bytes = 0
         for entry in directories[program.name].iterdir() if program.name in directories else ():
@@ -90,13 +92,13 @@ def growth_breaches(name: str, samples: Sequence[Sample]) -> Iterator[str]:
 
 
 def _memory_breaches(name: str, earlier: Sequence[Sample], later: Sequence[Sample]) -> Iterator[str]:
-    """Judge the processes that ran all the time apart from those that were started on demand."""
-    processes = [set(sample.resident_bytes) for sample in (*earlier, *later)]
-    lasting = set.intersection(*processes)
+    """Judge the modules that ran all the time apart from those that were started on demand."""
+    modules = [set(sample.resident_bytes) for sample in (*earlier, *later)]
+    lasting = set.intersection(*modules)
     before, after = (_typical_resident_bytes(samples, lasting) for samples in (earlier, later))
     if after > before * (1 + MEMORY_GROWTH_MAX):
         yield f"the memory of {name} grew from {before // MIB} to {after // MIB} MiB"
-    before, after = (_typical_resident_bytes(samples, set.union(*processes) - lasting) for samples in (earlier, later))
+    before, after = (_typical_resident_bytes(samples, set.union(*modules) - lasting) for samples in (earlier, later))
     if after - before > ON_DEMAND_GROWTH_BYTES_MAX:
         yield f"the processes that {name} starts on demand grew from {before // MIB} to {after // MIB} MiB"
 
@@ -136,8 +138,8 @@ def _typical(samples: Sequence[Sample]) -> Sample:
     )
 
 
-def _typical_resident_bytes(samples: Sequence[Sample], processes: set[str]) -> int:
-    return median_low(sum(sample.resident_bytes.get(process, 0) for process in processes) for sample in samples)
+def _typical_resident_bytes(samples: Sequence[Sample], modules: set[str]) -> int:
+    return median_low(sum(sample.resident_bytes.get(module, 0) for module in modules) for sample in samples)
 
 
 def _module_of(pid: int) -> str:
