@@ -180,3 +180,5 @@ _SEMANTIC: Final[Mapping[str | None, tuple[Kind, DataType, Convert]]] = {
     VARIABLE_SCALE_DECIMAL: ("struct", DataType("decimal"), _decimal),
 }
 """By name: the physical kind, the logical type, and the conversion."""
+SEMANTIC_TYPES: Final = tuple(DataType(kind, name=name) for name, (kind, _, _) in _SEMANTIC.items())
+"""The types for which there is a ``logical_type``."""

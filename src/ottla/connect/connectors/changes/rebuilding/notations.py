@@ -19,23 +19,15 @@ from ottla.formats.types.debezium import (
     INFINITE_MICROSECONDS,
     INFINITE_TIMESTAMP,
     NANOSECONDS,
-    TIME,
+    SEMANTIC_TYPES,
     VARIABLE_SCALE_DECIMAL,
     logical_type,
 )
 from ottla.formats.types.model import INTEGER_BITS
 from ottla.formats.values.decimals import DIGITS_MAX, unscaled_bytes
 
-_TYPES_WITHOUT_SCALE: Final = (
-    DataType("int64"),
-    DataType("struct", name=VARIABLE_SCALE_DECIMAL),
-    DataType("int32", name=f"{TIME}Time"),
-    *(
-        DataType("int64", name=TIME + name)
-        for name in ("MicroTime", "NanoTime", "Timestamp", "MicroTimestamp", "NanoTimestamp")
-    ),
-)
-"""One type for each notation other than a decimal's."""
+_TYPES_WITHOUT_SCALE: Final = (DataType("int64"), *SEMANTIC_TYPES)
+"""They include a type for each notation other than a decimal's."""
 
 
 class _Notation(NamedTuple):
