@@ -61,7 +61,9 @@ def copies_to_drop(status: str) -> list[str]:
 
 def tables_to_leave_out(status: str) -> list[str]:
     """Return the tables whose topics a sink advises to leave out if they are gone."""
-    return sorted(set(re.findall(r"(\w+) is being rebuilt, [^;]+ leave its topic out", status)))
+    return sorted(
+        set(re.findall(r"(\w+)(?: is being rebuilt,|: \d+ changes? waits?,) [^;]+ leave its topic out", status))
+    )
 
 
 def tables_with_keyless_events(status: str) -> list[str]:

@@ -312,11 +312,6 @@ class Trial:
         has_key = bool(table.key) or _names(self._source.config.get("message.key.columns", ""), table.name)
         return fold(records, self._registry_url, has_key=has_key)
 
-    def _lacks_only_dropped_values(self, sink: Sink, status: str) -> bool:
-        """Return True if a sink waits for TOAST values of tables that were dropped before a backfill had read them."""
-        existing = map(self._topic, self._database.table_names())
-        return bool(re.search("unchanged|__unavailable", status)) and sink.unfinished_topics.isdisjoint(existing)
-
     def _leave_out_dropped_tables(self, sink: Sink, status: str) -> bool:
         """Follow that advice for tables that were dropped before their backfill. Return False if there are none."""
         dropped = sink.unfinished_topics - set(map(self._topic, self._database.table_names()))
@@ -375,11 +370,9 @@ class Trial:
             problem = consume()
             if problem and self._move_offsets(sink, problem):
                 problem = consume()
-            if problem and self._leave_out_dropped_tables(sink, problem):
+            while problem and self._leave_out_dropped_tables(sink, problem):
                 problem = consume()
-            if problem and self._lacks_only_dropped_values(sink, problem):
-                self.remedies += [f"delete the topic {topic}" for topic in sorted(sink.unfinished_topics)]
-            elif problem is not None:
+            if problem is not None:
                 raise CounterexampleError(f"{place} failed: {generalized(problem)}", problem or "its status is empty")
             is_typed = name != "elasticsearch"
             for table in tables:

@@ -5,8 +5,10 @@ from typing import Final
 from ottla.connect.api import SinkRecord
 
 SNAPSHOT_REMEDY: Final = "take a snapshot of the source's table"
-MISFIT_REMEDY: Final = f"{SNAPSHOT_REMEDY}, or if that is gone, leave its topic out of this connector"
-"""For an outdated row that a rebuilt table cannot take. Dropping the copy would not help."""
+STALE_ROW_REMEDY: Final = (
+    f"{SNAPSHOT_REMEDY}, or if that is gone, leave its topic out of this connector, and the copy stays outdated"
+)
+"""For a row that the topic has only in an outdated or incomplete form. Dropping the copy would not help."""
 
 
 class TableError(Exception):

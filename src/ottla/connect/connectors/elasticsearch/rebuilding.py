@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import SinkContext, TopicPartition
-from ottla.connect.connectors.changes.errors import MISFIT_REMEDY, TableError, describe_record
+from ottla.connect.connectors.changes.errors import STALE_ROW_REMEDY, TableError, describe_record
 from ottla.connect.connectors.changes.rebuilding import absence
 from ottla.connect.connectors.changes.rebuilding.notations import stored_key_converter
 from ottla.connect.connectors.changes.rebuilding.positions import Position
@@ -219,4 +219,4 @@ class IndexTarget:
         return []
 
     def _misfit(self, record: str, error: object) -> TableError:
-        return TableError(self._name, f"{record} does not fit the new index: {error}: {MISFIT_REMEDY}")
+        return TableError(self._name, f"{record} does not fit the new index: {error}: {STALE_ROW_REMEDY}")

@@ -22,7 +22,7 @@ from pyiceberg.table.update import AddSchemaUpdate, AssertCurrentSchemaId, SetCu
 from pyiceberg.types import NestedField, StructType
 
 from ottla.connect.api import DataType, Field, SinkRecord, TopicPartition
-from ottla.connect.connectors.changes.errors import MISFIT_REMEDY, TableError, describe_record
+from ottla.connect.connectors.changes.errors import STALE_ROW_REMEDY, TableError, describe_record
 from ottla.connect.connectors.changes.rebuilding.latest_rows import LatestRows
 from ottla.connect.connectors.changes.rebuilding.rebuild import Steps
 from ottla.connect.connectors.changes.rebuilding.records import change_of, general_type, row_of, struct_for
@@ -242,7 +242,7 @@ class TableTarget:
             if names := set(fields_outside_a_day(struct_for(change.layout), value)) - self._times_as_text:
                 self._times_as_text |= names
                 raise TableError(self._name, f"starting again with text in the column {min(names)}") from None
-            problem = f"{describe_record(change.record)} does not fit the new table: {error}: {MISFIT_REMEDY}"
+            problem = f"{describe_record(change.record)} does not fit the new table: {error}: {STALE_ROW_REMEDY}"
             raise TableError(self._name, problem) from None
         return row
 

@@ -12,7 +12,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.connect.api import Field
-from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY
+from ottla.connect.connectors.changes.errors import SNAPSHOT_REMEDY, STALE_ROW_REMEDY
 from ottla.connect.connectors.changes.families import differ, family_of, type_of
 from ottla.connect.connectors.changes.rebuilding.notations import key_converter
 from ottla.connect.connectors.changes.rows import Layout
@@ -116,7 +116,7 @@ def obstacle(plan: Plan, *, unknown_rows: int, is_forced: bool, seconds_without_
     if outdated and seconds_without_snapshot < SNAPSHOT_SECONDS:
         return Obstacle(f"waiting for a backfill of {_rows(outdated)} with an earlier key or type", is_lasting=False)
     if incomplete := plan.count("incomplete"):
-        return Obstacle(f"the topic lacks an unchanged value of {_rows(incomplete)}: {SNAPSHOT_REMEDY}")
+        return Obstacle(f"the topic lacks an unchanged value of {_rows(incomplete)}: {STALE_ROW_REMEDY}")
     if is_forced:
         return None
     if without_key := plan.count("without key"):

@@ -9,7 +9,7 @@ from msgspec.structs import replace
 
 from ottla.connect.api import Field
 from ottla.connect.connectors.changes.case_conflicts import CaseConflicts
-from ottla.connect.connectors.changes.errors import MISFIT_REMEDY, RebuildNeededError, TableError, describe_record
+from ottla.connect.connectors.changes.errors import STALE_ROW_REMEDY, RebuildNeededError, TableError, describe_record
 from ottla.connect.connectors.changes.families import comment_for, differ, family_of
 from ottla.connect.connectors.changes.rows import LAYOUTS_MAX, Action, Change, Layout
 from ottla.connect.connectors.changes.unchanged import Placeholders
@@ -140,7 +140,7 @@ class Destinations:
         if layout.is_outdated and misfit.new_type and self._has_other_family(misfit.column, layout):
             # The column would keep the wider type after a backfill has replaced the row.
             problem = f"{describe_record(change.record)} cannot be written to the column {misfit.column.name}"
-            raise TableError(table.name, f"{problem}: {misfit}: {MISFIT_REMEDY}")
+            raise TableError(table.name, f"{problem}: {misfit}: {STALE_ROW_REMEDY}")
         statements = alteration(database, table, misfit.column, misfit.new_type, misfit.comment)
         advice = f"{misfit}: run {'; '.join(statements)}"
         is_table_to_blame = layout.is_captured or isinstance(misfit, _MissingFieldError)
@@ -169,7 +169,7 @@ class Destinations:
         place = "" if column is None else f" to the column {column.name}"
         problem = f"{describe_record(change.record)} cannot be written{place}: {str(error).partition(chr(10))[0]}"
         if layout.is_outdated:
-            raise TableError(change.table, f"{problem}: {MISFIT_REMEDY}")
+            raise TableError(change.table, f"{problem}: {STALE_ROW_REMEDY}")
         if table is not None and column is not None:
             is_key = any(self._column([column], field, layout) for field in layout.fields[: layout.key_size])
             if (new_type := fallback_type(column, self._database.dialect, is_key=is_key)) is not None:

@@ -13,6 +13,7 @@ from contextlib import AbstractContextManager, contextmanager, nullcontext
 from hashlib import sha256
 from typing import TYPE_CHECKING, Any, Final, Protocol, cast
 
+from ottla.connect.connectors.changes.errors import STALE_ROW_REMEDY
 from ottla.connect.connectors.databases.model import Column, Database
 from ottla.connect.connectors.jdbc.sink.batches import Batch, Statement
 
@@ -34,7 +35,7 @@ class MissingRowError(ValueError):
     def __init__(self, statement: Statement) -> None:
         super().__init__(
             f"its event lacks the unchanged value of {', '.join(statement.unchanged)}, and the table has no such row: "
-            "take a snapshot of the source's table"
+            f"{STALE_ROW_REMEDY}"
         )
 
 
