@@ -7,6 +7,7 @@ from copy import deepcopy
 from itertools import count
 from typing import Any, Self
 
+from harness.histories.remedies import tables_to_leave_out
 from ottla.client import ProducerRecord, TopicPartition
 from ottla.connect.api.output import StoredRecord
 from ottla.connect.tasks.contexts import owner_of
@@ -85,6 +86,7 @@ class Pipeline:
             for task in range(task_count)
         ]
         self._timestamps = count(1)
+        self._left_out: set[str] = set()
 
     def __enter__(self) -> Self:
         return self
@@ -148,13 +150,25 @@ class Pipeline:
             task.offsets = committed
             task.restart()
 
+    def leave_out(self, table: str) -> None:
+        """Restart the tasks with a subscription that lacks a table's topic."""
+        self.__exit__()
+        self._left_out.add(f"shop.{table}")
+        names = [topic for topic in self.topics.names if topic not in self._left_out]
+        settings = self.settings | {"topics": ",".join(names), "topics.regex": ""}
+        for number, task in enumerate(self.tasks):
+            offsets = {partition: offset for partition, offset in task.offsets.items() if partition.topic in names}
+            self.tasks[number] = SinkTester(
+                settings, offsets=offsets, topics=self.topics, task=number, task_count=len(self.tasks)
+            )
+
     def run(self, rounds: int = 4) -> None:
         for _ in range(rounds):
             for number in range(len(self.tasks)):
                 self.step(number)
 
     def step(self, number: int) -> None:
-        records = [record for topic in self.topics.names for record in self.topics.records(topic)]
+        records = self._subscribed_records()
         own = [record for record in records if owner_of(record.topic, record.partition, len(self.tasks)) == number]
         self.tasks[number].consume(own)
         self.tasks[number].flush()
@@ -163,9 +177,12 @@ class Pipeline:
         self.run()
         assert self.status == "", self.status
         committed = {partition: offset for task in self.tasks for partition, offset in task.offsets.items()}
-        for topic in self.topics.names:
-            for record in self.topics.records(topic):
-                assert committed[TopicPartition(topic, record.partition)] > record.offset
+        for record in self._subscribed_records():
+            assert committed[TopicPartition(record.topic, record.partition)] > record.offset
+
+    def _subscribed_records(self) -> list[StoredRecord]:
+        topics = [topic for topic in self.topics.names if topic not in self._left_out]
+        return [record for topic in topics for record in self.topics.records(topic)]
 
     def _append(self, table: str, key: dict[str, Any], value: bytes | None) -> None:
         encoded = _key(table, key)
@@ -179,6 +196,20 @@ def _key(table: str, key: dict[str, Any]) -> bytes:
 def _struct(row: dict[str, Any], name: str) -> dict[str, Any]:
     fields = [{"field": field, "optional": True, **SCHEMAS[type(value)]} for field, value in row.items()]
     return {"type": "struct", "name": name, "fields": fields}
+
+
+def leave_out_an_incomplete_topic(copy: Pipeline, *, later_key: str) -> None:
+    """Have `t` lack an unchanged value, and follow the advice for a table of which no snapshot can be taken."""
+    copy.write(table="other", id=1)
+    copy.write(id=1, code="a", large="x")
+    copy.settle()
+    copy.write(id=2, code="b", large="__debezium_unavailable_value")
+    copy.write(later_key, id=1, code="a", large="x")
+    copy.run()
+    assert tables_to_leave_out(copy.status) == ["t"], copy.status
+    copy.leave_out("t")
+    copy.write(table="other", id=2)
+    copy.settle()
 
 
 def miss_a_tombstone(copy: Pipeline) -> None:

@@ -5,7 +5,14 @@ from typing import Any, Protocol
 
 import pytest
 
-from harness.change_pipeline import Cents, Pipeline, lose_a_delete_in_a_restore, miss_a_tombstone, rename_key
+from harness.change_pipeline import (
+    Cents,
+    Pipeline,
+    leave_out_an_incomplete_topic,
+    lose_a_delete_in_a_restore,
+    miss_a_tombstone,
+    rename_key,
+)
 from ottla.connect.connectors.changes.errors import TableError
 from ottla.connect.connectors.changes.rebuilding import held_tables, plan, rebuild
 
@@ -128,6 +135,17 @@ def a_row_whose_key_got_a_new_scale_is_deleted_under_its_old_key(store: Store) -
     assert values(store, "n") == [(11,)]
 
 
+def a_topic_that_lacks_an_unchanged_value_can_be_left_out(store: Store) -> None:
+    with Pipeline(store.settings, task_count=2) as copy:
+        leave_out_an_incomplete_topic(copy, later_key="id")
+
+
+def a_topic_whose_rebuild_waits_can_be_left_out(store: Store) -> None:
+    with Pipeline(store.settings, task_count=2) as copy, pytest.MonkeyPatch.context() as patch:
+        patch.setattr(plan, "SNAPSHOT_SECONDS", 0.0)
+        leave_out_an_incomplete_topic(copy, later_key="code")
+
+
 def foreign_rows_are_removed_only_on_request(store: Store) -> None:
     with Pipeline(store.settings) as copy:
         copy.write(id=1, n=0)
@@ -246,6 +264,8 @@ CASES: list[Callable[[Store], None]] = [
     a_deleted_row_stays_deleted_when_rows_without_the_new_key_are_given_up,
     a_key_from_values_can_change_again,
     a_row_whose_key_got_a_new_scale_is_deleted_under_its_old_key,
+    a_topic_that_lacks_an_unchanged_value_can_be_left_out,
+    a_topic_whose_rebuild_waits_can_be_left_out,
     foreign_rows_are_removed_only_on_request,
     a_row_that_is_added_during_a_rebuild_is_not_lost,
     a_users_table_waits_alone_and_is_built_anew_once_dropped,

@@ -13,7 +13,6 @@ import pytest
 from msgspec.structs import replace
 
 from harness import mariadb
-from harness.histories.remedies import tables_to_leave_out
 from harness.jdbc_databases import DEBEZIUM_SINK, TOLERANT, Db
 from harness.mysql_cdc.servers import binlog_server
 from ottla.connect.api import DataType, Default, RetriableError, SinkRecord, TopicPartition, array_of, struct_of
@@ -425,7 +424,6 @@ def test_an_unchanged_value_is_never_stored_as_null(target: Db) -> None:
     with target.sink(EVOLVE, DEBEZIUM_SINK) as sink:
         sink.put([topics.write("t", id=(INT, 1), n=(INT, 1), large=(NULLABLE_TEXT, UNAVAILABLE))])
         assert "lacks the unchanged value of large" in str(sink.waiting)
-        assert tables_to_leave_out(str(sink.waiting)) == ["t"]
         assert target.rows() == []
         sink.put([topics.write("t", id=(INT, 1), n=(INT, 2), large=(NULLABLE_TEXT, "read again"))])
         sink.put([topics.write("t", id=(INT, 1), n=(INT, 3), large=(NULLABLE_TEXT, UNAVAILABLE))])

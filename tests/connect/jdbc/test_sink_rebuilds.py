@@ -14,6 +14,7 @@ from harness.change_pipeline import (
     Pipeline,
     Time,
     Timestamp,
+    leave_out_an_incomplete_topic,
     lose_a_delete_in_a_restore,
     miss_a_tombstone,
     rename_key,
@@ -210,6 +211,14 @@ def test_a_value_without_a_conversion_waits_for_a_snapshot(pg: Db) -> None:
         copy.write(id=1, n=1)
         copy.settle()
     assert pg.rows() == [(1, 1), (2, 2)]
+
+
+@pytest.mark.usefixtures("no_snapshot")
+@pytest.mark.parametrize("later_key", ["id", "code"], ids=["a change waits", "a rebuild waits"])
+def test_a_topic_that_lacks_an_unchanged_value_can_be_left_out(db: Db, later_key: str) -> None:
+    with pipeline(db, task_count=2) as copy:
+        leave_out_an_incomplete_topic(copy, later_key=later_key)
+    assert db.rows("other") == [(1,), (2,)]
 
 
 def test_rows_that_the_topic_lacks_stay_in_the_renamed_copy(db: Db) -> None:

@@ -20,6 +20,8 @@ _STATEMENT = re.compile(r"\b(?:GRANT|(?:ALTER|CREATE) (?:TABLE|ROLE|PUBLICATION)
 _SETTING = re.compile(r"\bset ([a-z.]+=\w+)")
 _SUBJECT = re.compile(r"`ottla schema config (\S+) --set NONE`")
 _WARNING = re.compile(r"the topic of (\S+) may differ from the table: ([^;]+)")
+_COPY = re.compile(r"(?:table )?(?:\S+\.)?(\w+)[ :]")
+"""A line of a sink's status begins with the name of a table or an index."""
 _FOR_TABLE: dict[str, Action] = {
     "set message.key.columns": "set message.key.columns for",
     "empty the table's copies": "empty the copies of",
@@ -61,9 +63,8 @@ def copies_to_drop(status: str) -> list[str]:
 
 def tables_to_leave_out(status: str) -> list[str]:
     """Return the tables whose topics a sink advises to leave out if they are gone."""
-    return sorted(
-        set(re.findall(r"(\w+)(?: is being rebuilt,|: \d+ changes? waits?,) [^;]+ leave its topic out", status))
-    )
+    lines = [line for line in status.split("; ") if "leave its topic out" in line]
+    return sorted({found[1] for line in lines if (found := _COPY.match(line))})
 
 
 def tables_with_keyless_events(status: str) -> list[str]:

@@ -1,5 +1,6 @@
 """Feeds topics to a sink's tasks in this process: in a random order, with kills, and until they have committed all."""
 
+import re
 from collections.abc import Callable, Collection, Mapping
 from contextlib import ExitStack
 from random import Random
@@ -57,6 +58,8 @@ class Sink:
         return {partition.topic for partition, end in self._ends.items() if self._committed[partition] != end}
 
     def leave_out(self, topics: Collection[str]) -> None:
+        others = "".join(f"(?!{re.escape(topic)}$)" for topic in topics)
+        self._config = {**self._config, "topics.regex": others + self._config["topics.regex"]}
         self._ends = {partition: end for partition, end in self._ends.items() if partition.topic not in topics}
         self._committed = {partition: self._committed[partition] for partition in self._ends}
 

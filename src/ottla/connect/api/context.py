@@ -99,6 +99,10 @@ class SinkContext(TaskContext, Protocol):
         """Reads the connector's topics again."""
         ...
 
+    def is_subscribed(self, topic: str) -> bool:
+        """Return True if any task of the connector reads this topic, or would once it exists."""
+        ...
+
     def report(self, record: SinkRecord, error: Exception) -> None:
         """Apply the error policy to a record that can never be written. Raises ``BadRecordError`` unless tolerated.
 

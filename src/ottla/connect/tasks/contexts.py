@@ -5,6 +5,7 @@ from hashlib import blake2b
 from typing import Any
 
 from ottla.client import ConsumerRecord
+from ottla.connect.api.connector_settings import TOPICS, TOPICS_REGEX
 from ottla.connect.api.context import WaitKind
 from ottla.connect.api.input import SinkInput
 from ottla.connect.api.records import SinkRecord, SourceOffset, SourcePartition, SourceRecord
@@ -12,6 +13,7 @@ from ottla.connect.config.connector_config import ConnectorConfig
 from ottla.connect.tasks.error_policy import ErrorPolicy, Failure
 from ottla.connect.tasks.offsets import partition_key
 from ottla.connect.tasks.output import TaskOutput
+from ottla.model.internal_topics import is_selected_by
 from ottla.wire.conditions import is_erasure
 
 OffsetUpdates = dict[bytes, tuple[SourcePartition, SourceOffset | None]]
@@ -131,6 +133,11 @@ class SinkTaskContext(Context):
     ) -> None:
         super().__init__(config, policy, kafka, task, task_count)
         self.partition_counts: dict[str, int] = {}
+        self._topics = config.values[TOPICS]
+        self._pattern = config.values[TOPICS_REGEX]
+
+    def is_subscribed(self, topic: str) -> bool:
+        return topic in self.partition_counts or topic in self._topics or is_selected_by(self._pattern, topic)
 
     def report(self, record: SinkRecord, error: Exception) -> None:
         if record.original is not None and is_erasure(record.original.value, record.original.headers):

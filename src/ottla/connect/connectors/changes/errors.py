@@ -5,9 +5,8 @@ from typing import Final
 from ottla.connect.api import SinkRecord
 
 SNAPSHOT_REMEDY: Final = "take a snapshot of the source's table"
-STALE_ROW_REMEDY: Final = (
-    f"{SNAPSHOT_REMEDY}, or if that is gone, leave its topic out of this connector, and the copy stays outdated"
-)
+LEAVE_OUT_REMEDY: Final = "leave its topic out of this connector, and the copy stays outdated"
+STALE_ROW_REMEDY: Final = f"{SNAPSHOT_REMEDY}, or if that is gone, {LEAVE_OUT_REMEDY}"
 """For a row that the topic has only in an outdated or incomplete form. Dropping the copy would not help."""
 
 

@@ -10,6 +10,7 @@ from typing import Final
 
 import msgspec
 
+from ottla.connect.connectors.changes.errors import STALE_ROW_REMEDY
 from ottla.connect.connectors.changes.notices import Notices
 from ottla.connect.connectors.elasticsearch.actions import Action
 from ottla.connect.connectors.elasticsearch.cluster import Cluster, RequestError, UnavailableError
@@ -93,5 +94,5 @@ def _notice(index: str, example: str | None) -> str:
     documents = "documents" if example is None else f"documents, such as {example},"
     return (
         f"{index} has {documents} that lack the fields in their {MARKER}, for which neither the event nor the index "
-        "had a value: take a snapshot of the source's table"
+        f"had a value: {STALE_ROW_REMEDY}"
     )

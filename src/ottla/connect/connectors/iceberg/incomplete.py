@@ -9,6 +9,7 @@ from typing import Final
 
 import msgspec
 
+from ottla.connect.connectors.changes.errors import LEAVE_OUT_REMEDY
 from ottla.connect.connectors.iceberg.keys import Key
 
 ROWS_MAX: Final = 150
@@ -53,7 +54,7 @@ class IncompleteRows:
             )
             if _OTHERS in self._rows[column]:
                 line += f", then remove the table property {self.property_key}"
-            lines.append(line)
+            lines.append(f"{line}, or if the source table is gone, {LEAVE_OUT_REMEDY}")
         return lines
 
 

@@ -161,6 +161,10 @@ class Rebuilds:
 
     def _advance(self, database: Database, request: Request, deadline: float) -> None:
         table = request.table
+        if request.topics and not any(map(self._context.is_subscribed, request.topics)):
+            # The request has outlasted a change of the subscription. Its records are uncommitted, and would repeat it.
+            self._requests(database).complete([request], [])
+            return
         if table in self._running and self._running[table].is_forced != request.is_forced:
             self._stop([table])
         if table not in self._running:
