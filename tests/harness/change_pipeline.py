@@ -87,6 +87,7 @@ class Pipeline:
         ]
         self._timestamps = count(1)
         self._left_out: set[str] = set()
+        self._earlier_offsets: list[dict[TopicPartition, int]] = [{} for _ in self.tasks]
 
     def __enter__(self) -> Self:
         return self
@@ -150,14 +151,16 @@ class Pipeline:
             task.offsets = committed
             task.restart()
 
-    def leave_out(self, table: str) -> None:
-        """Restart the tasks with a subscription that lacks a table's topic."""
+    def leave_out(self, *tables: str) -> None:
+        """Restart the tasks with a subscription to all topics but those of these tables."""
         self.__exit__()
-        self._left_out.add(f"shop.{table}")
+        self._left_out = {f"shop.{table}" for table in tables}
         names = [topic for topic in self.topics.names if topic not in self._left_out]
         settings = self.settings | {"topics": ",".join(names), "topics.regex": ""}
         for number, task in enumerate(self.tasks):
-            offsets = {partition: offset for partition, offset in task.offsets.items() if partition.topic in names}
+            committed = self._earlier_offsets[number]
+            committed |= task.offsets
+            offsets = {partition: offset for partition, offset in committed.items() if partition.topic in names}
             self.tasks[number] = SinkTester(
                 settings, offsets=offsets, topics=self.topics, task=number, task_count=len(self.tasks)
             )

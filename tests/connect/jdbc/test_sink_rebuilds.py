@@ -221,6 +221,43 @@ def test_a_topic_that_lacks_an_unchanged_value_can_be_left_out(db: Db, later_key
     assert db.rows("other") == [(1,), (2,)]
 
 
+@pytest.mark.usefixtures("no_snapshot")
+def test_a_requested_rebuild_continues_when_its_topic_is_put_back(db: Db) -> None:
+    with pipeline(db, task_count=2) as copy:
+        copy.write(table="other", id=1)
+        copy.write(id=1)
+        copy.settle()
+        db.run("INSERT INTO t VALUES (2)")
+        task = copy.tasks[0].task
+        assert isinstance(task, JdbcSinkTask)
+        task.rebuild("shop.t")
+        copy.leave_out("t")
+        copy.settle()
+        assert db.rows() == [(1,), (2,)]
+        copy.leave_out()
+        copy.settle()
+    assert db.rows() == [(1,)]
+
+
+@pytest.mark.usefixtures("no_snapshot")
+def test_a_rebuild_does_not_read_the_one_of_two_topics_that_is_left_out(db: Db) -> None:
+    with pipeline(db, {"collection.name.format": "t"}, partitions=2, task_count=2) as copy:
+        copy.write(table="other", id=10, code="z", large="x")
+        copy.write(id=1, code="a", large="x")
+        copy.settle()
+        copy.write(id=2, code="b", large=UNAVAILABLE)
+        copy.write("code", id=1, code="a", large="x")
+        copy.run()
+        assert "leave its topic out" in copy.status
+        copy.leave_out("t")
+        copy.write(table="other", id=11, code="y", large="x")
+        copy.run()
+        assert "it would lose 1 row that the topic does not have" in copy.status
+        db.run("DELETE FROM t WHERE id = 1")
+        copy.settle()
+    assert db.rows(columns="id") == [(10,), (11,)]
+
+
 def test_rows_that_the_topic_lacks_stay_in_the_renamed_copy(db: Db) -> None:
     with pipeline(db) as copy:
         copy.write(id=1, n=0)

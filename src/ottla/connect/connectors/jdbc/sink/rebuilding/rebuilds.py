@@ -55,6 +55,8 @@ class Rebuilds:
         self._running: dict[str, Rebuild] = {}
         self._failures: dict[str, tuple[str, float]] = {}
         """By table, why its last rebuild has failed, and when the next one starts."""
+        self._suspended: set[str] = set()
+        """The tables whose topics are left out. Their requests stay, because some are made only once."""
 
     @property
     def needs_database(self) -> bool:
@@ -70,6 +72,8 @@ class Rebuilds:
         lines = []
         for request in self._own_requests():
             table = request.table
+            if table in self._suspended:
+                continue
             status = "starting"
             if table in self._running:
                 status = self._running[table].status
@@ -161,15 +165,16 @@ class Rebuilds:
 
     def _advance(self, database: Database, request: Request, deadline: float) -> None:
         table = request.table
-        if request.topics and not any(map(self._context.is_subscribed, request.topics)):
-            # The request has outlasted a change of the subscription. Its records are uncommitted, and would repeat it.
-            self._requests(database).complete([request], [])
-            return
         if table in self._running and self._running[table].is_forced != request.is_forced:
             self._stop([table])
         if table not in self._running:
+            subscribed = self._subscribed_topics(request)
+            if request.topics and not subscribed:
+                self._suspended.add(table)
+                return
+            self._suspended.discard(table)
             target = TableTarget(table, database, self._surroundings)
-            topics = self._topics(request)
+            topics = [topic for topic in subscribed if self._context.input.extent(topic) is not None]
             self._running[table] = Rebuild(
                 table, topics, target, self._input, reason=request.reason, is_forced=request.is_forced
             )
@@ -190,9 +195,10 @@ class Rebuilds:
         if not rebuild.is_check:
             log.info("rebuilt a table", table=table, reason=request.reason)
 
-    def _topics(self, request: Request) -> Sequence[str]:
-        topics = sorted({*request.topics, *self._routes.topics_of(request.table)})
-        return [topic for topic in topics if self._context.input.extent(topic) is not None]
+    def _subscribed_topics(self, request: Request) -> Sequence[str]:
+        """A stored request outlasts a change of the subscription."""
+        topics = {*request.topics, *self._routes.topics_of(request.table)}
+        return sorted(filter(self._context.is_subscribed, topics))
 
     def _stop(self, tables: Collection[str]) -> None:
         for table in tables:
