@@ -300,7 +300,7 @@ def test_too_many_incomplete_rows_are_named_until_their_property_is_removed(
         for key, body in ((1, TOAST), (2, TOAST), (1, "whole")):
             source.emit("u", id=key, body=body)
             deliver(sink, source.records)
-        key_of_property = str(sink.waiting).partition("then remove the table property ")[2]
+        key_of_property = str(sink.waiting).partition("then remove the table property ")[2].partition(",")[0]
         lake.table("lake.t").transaction().remove_properties(key_of_property).commit_transaction()
         sink.flush()
         assert sink.waiting is None
