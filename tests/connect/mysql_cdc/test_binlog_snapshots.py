@@ -93,6 +93,28 @@ def test_a_snapshot_resumes_after_the_last_key(database: CdcDatabase, declaratio
         source.restart()
 
 
+@pytest.mark.parametrize("mode", ["initial", "initial_only"])
+@pytest.mark.parametrize(
+    ("key", "alteration"),
+    [
+        ("k", "DROP PRIMARY KEY, ADD PRIMARY KEY (v)"),
+        ("v", "DROP PRIMARY KEY, ADD PRIMARY KEY (w)"),
+        ("k", "MODIFY k varchar(5) COLLATE utf8mb4_general_ci"),
+    ],
+    ids=["from text to a number", "another number", "another collation"],
+)
+def test_a_snapshot_starts_over_if_its_keys_have_another_order(
+    database: CdcDatabase, key: str, alteration: str, mode: str
+) -> None:
+    database.sql(f"CREATE TABLE t (k varchar(5) COLLATE utf8mb4_bin, v int, w int, PRIMARY KEY ({key}))")
+    database.sql("INSERT INTO t VALUES ('C', 11, 4), ('D', 12, 3), ('a', 13, 2), ('b', 14, 1)")
+    source = database.source({"max.batch.size": "1", "snapshot.mode": mode})
+    assert [row["v"] for _, row in changes(source.read(1))] == [11]
+    source.restart()
+    database.sql(f"ALTER TABLE t {alteration}")
+    assert {row["v"] for _, row in changes(source.read(4, seconds=20))} == {11, 12, 13, 14}
+
+
 @pytest.mark.parametrize(
     ("mode", "first", "second"),
     [("initial", "r", "c"), ("schema_only", "", "c"), ("always", "r", "rrc"), ("initial_only", "r", "")],

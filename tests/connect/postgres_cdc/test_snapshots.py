@@ -69,6 +69,28 @@ def test_an_interrupted_snapshot_resumes_after_its_last_row(database: CdcDatabas
     assert ids(records + database.drain(source)) == [1, 2, *range(10, 20)]
 
 
+@pytest.mark.parametrize("mode", ["initial", "initial_only"])
+@pytest.mark.parametrize(
+    ("key", "alteration"),
+    [
+        ("k", "DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (v)"),
+        ("v", "DROP CONSTRAINT t_pkey, ADD PRIMARY KEY (w)"),
+        ("k", 'ALTER k TYPE text COLLATE "und-x-icu"'),
+    ],
+    ids=["from text to a number", "another number", "another collation"],
+)
+def test_a_snapshot_starts_over_if_its_keys_have_another_order(
+    database: CdcDatabase, key: str, alteration: str, mode: str
+) -> None:
+    database.sql(f'CREATE TABLE t (k text COLLATE "C", v int, w int, PRIMARY KEY ({key}))')
+    database.sql("INSERT INTO t VALUES ('C', 11, 4), ('D', 12, 3), ('a', 13, 2), ('b', 14, 1)")
+    source = database.source({"max.batch.size": "1", "snapshot.mode": mode})
+    assert [row["v"] for _, row in changes(source.read(1))] == [11]
+    source.restart()
+    database.sql(f"ALTER TABLE t {alteration}")
+    assert {row["v"] for _, row in changes(source.read(4, seconds=20))} == {11, 12, 13, 14}
+
+
 def test_a_snapshot_that_is_interrupted_while_rows_change_ends_equal_to_the_table(database: CdcDatabase) -> None:
     database.sql(table("t", 100))
     source = database.source({"max.batch.size": "4"})

@@ -9,6 +9,7 @@ that are only in the topic have been deleted (``backfills``). The field `snapsho
 """
 
 from collections.abc import Callable, Iterable, Sequence
+from hashlib import blake2b
 from typing import Final, Literal
 
 import msgspec
@@ -39,6 +40,8 @@ class Request(Struct, frozen=True):
     """Of the last row that was read, in the database's notation."""
     end_key: Sequence[str] | None = None
     """The highest key when an incremental snapshot began. Later rows come from the log."""
+    key_order: str | None = None
+    """A digest of the columns, types and collations by which those two keys are ordered."""
     has_keyless_rows: bool = False
     """Rows without a key have been emitted, and a restart would emit them again."""
     is_sample: bool = False
@@ -49,6 +52,13 @@ class Request(Struct, frozen=True):
     @property
     def is_whole_table(self) -> bool:
         return not (self.condition or self.query or self.is_sample)
+
+    def in_order(self, columns: Sequence[object]) -> "Request":
+        """Return the request for a key with these columns. If they order the rows differently, it starts over."""
+        key_order = blake2b(repr(columns).encode(), digest_size=6).hexdigest()
+        if self.key_order in (None, key_order):  # The offsets of earlier releases have none.
+            return replace(self, key_order=key_order)
+        return replace(self, key_order=key_order, last_key=None, end_key=None)
 
 
 class Baseline(Struct, frozen=True):
@@ -365,6 +375,7 @@ class SnapshotQueue:
             offset["query"] = request.query
             offset["last_key"] = _json(request.last_key)
             offset["end_key"] = _json(request.end_key)
+            offset["key_order"] = request.key_order
             offset["sample"] = _json(request.is_sample)
             offset["keyless_rows"] = _json(request.has_keyless_rows)
             offset["later_requests"] = _json(self._later.get(table))
@@ -396,6 +407,7 @@ class SnapshotQueue:
                 query=offset.get("query"),
                 last_key=msgspec.json.decode(offset.get("last_key", "null")),
                 end_key=msgspec.json.decode(offset.get("end_key", "null")),
+                key_order=offset.get("key_order"),
                 has_keyless_rows="keyless_rows" in offset,
                 is_sample="sample" in offset,
                 is_queued=True,

@@ -1,7 +1,7 @@
 """The query for the snapshot of one table, and the decoding of its rows."""
 
 from collections.abc import Iterable, Sequence
-from decimal import Decimal
+from decimal import Decimal, InvalidOperation
 from typing import Any, Final
 
 from ottla.connect.connectors.debezium.snapshot_queue import Request
@@ -18,7 +18,6 @@ class Scan:
     """Each row of its result ends with the key. The constructor raises ``RefusedError``."""
 
     def __init__(self, capture: Capture, definition: TableDefinition, request: Request, query: str | None) -> None:
-        self.request = request
         self._connection = capture.connection
         self._events = capture.events
         self._columns = definition.columns
@@ -33,6 +32,7 @@ class Scan:
             self._order = []
             present = {name.lower() for name in capture.connection.column_names(self._from)}
             self._selected = {index for index in self._selected if names[index].lower() in present}
+        self.request = request.in_order(self._key_order()) if self._order else request
         self._parsers = [text_parser(column) for column in self._columns]
         event_key = {names[index] for index in self.schema.key_indexes}
         self.has_unique_event_key = bool(self._order) and event_key.issuperset(definition.key)
@@ -77,6 +77,12 @@ class Scan:
                 self._events.reject(error, error.row, position)
         return decoded
 
+    def _key_order(self) -> list[object]:
+        """A definition has no collations, and the stream may not have reached the table's last change."""
+        columns = self._connection.query(f"SHOW FULL COLUMNS FROM {self._from}")
+        types = {name: (type_name, collation) for name, type_name, collation, *_ in columns}
+        return [(column.name, types.get(column.name)) for column in self._order]
+
     def _sort_keys(self, direction: str = "") -> str:
         return ", ".join(f"{self._from}.{identifier(column.name)}{direction}" for column in self._order)
 
@@ -109,4 +115,9 @@ def _key_part(column: ColumnDefinition) -> str:
 def _key_literal(column: ColumnDefinition, text: str) -> str:
     if column.type in BINARIES:
         return f"X'{bytes.fromhex(text).hex()}'"
-    return str(Decimal(text)) if column.type in _ORDERED_AS_NUMBERS else literal(text)
+    if column.type not in _ORDERED_AS_NUMBERS:
+        return literal(text)
+    try:
+        return str(Decimal(text))
+    except InvalidOperation:  # An earlier release has stored it, without its order.
+        raise ValueError(f"the last key that was read does not fit the column {column.name}") from None

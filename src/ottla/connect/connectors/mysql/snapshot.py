@@ -239,6 +239,7 @@ class Snapshots:
             self._connection.query(f"{self._scan(request).select()} LIMIT 0")
             self._queue.put(replace(request, mode="blocking"))
             return None
+        request = scan.request
         superseded = self._capture.prepared.superseded_keys(request.table)
         highest = () if request.end_key else self._connection.query(scan.select_highest_key())
         end_key = request.end_key or next(iter(highest), None)

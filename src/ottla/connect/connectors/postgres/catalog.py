@@ -135,6 +135,12 @@ class Catalog:
         """Return the columns of the primary key, else those of a unique index, else none."""
         return self._connection.value(KEY.format(oid=table_oid)) or []
 
+    def ordering(self, table_oid: int, columns: Sequence[str]) -> list[object]:
+        """Return the number, the type and the collation of each of these columns."""
+        sql = f"SELECT attname, attnum, atttypid, attcollation FROM pg_attribute WHERE attrelid = {table_oid}"
+        found = {name: rest for name, *rest in self._connection.query(sql)}
+        return [found.get(name) for name in columns]
+
     def has_deferrable_key(self, table_oid: int) -> bool:
         """Return True if a unique constraint of a table lets a transaction have duplicates for a while."""
         sql = f"SELECT EXISTS (SELECT FROM pg_index WHERE indrelid = {table_oid} AND indisunique AND NOT indimmediate)"

@@ -44,7 +44,6 @@ class Scan:
         published = database.published_columns()
         attributes = [column for column in catalog.attributes(table.oid) if published.includes(table.oid, column)]
         self._database = database
-        self._request = request
         self._names = [attribute.name for attribute in attributes]
         self._row_filter = catalog.row_filter(table.oid, database.publication_names)
         key = catalog.key(table.oid)
@@ -60,6 +59,7 @@ class Scan:
         required = {attribute.name for attribute in attributes if attribute.not_null}
         # A query of the user's keeps its own order.
         self._order = [self._names.index(name) for name in key] if query is None and required.issuperset(key) else []
+        self.request = request.in_order(catalog.ordering(table.oid, key)) if self._order else request
         self._key = ", ".join(identifier(self._names[index]) for index in self._order)
         self.has_unique_event_key = bool(self._order) and set(self._order) <= set(self.schema.key_indexes)
 
@@ -70,10 +70,10 @@ class Scan:
             identifier(name) if index in needed and name not in self._absent else "NULL"
             for index, name in enumerate(self._names)
         )
-        conditions = [f"({self._request.condition}\n)" if self._request.condition else "true"]
+        conditions = [f"({self.request.condition}\n)" if self.request.condition else "true"]
         if self._row_filter is not None:
             conditions.append(f"({self._row_filter})")
-        for operator, bound in ((">", self._request.last_key), ("<=", end_key)):
+        for operator, bound in ((">", self.request.last_key), ("<=", end_key)):
             if bound and len(bound) == len(self._order):
                 conditions.append(f"({self._key}) {operator} {row_of(map(literal, bound))}")
         order = f" ORDER BY {self._key}" if self._order else ""
@@ -227,6 +227,7 @@ class Snapshots:
             self._connection.query_text(scan.probe())
             self._queue.put(replace(request, mode="blocking"))
             return None
+        request = scan.request
         end_key = request.end_key or scan.highest_key()
         _, rows = self._connection.query_text(f"{scan.select(end_key)} LIMIT {self._chunk_size}")
         self._check_storage(table)
@@ -310,7 +311,7 @@ class Snapshots:
                 self._complete(request.table, total)
             elif values:
                 has_event_key = scan.schema.key_schema is not None
-                self._queue.record_progress(request, scan.key_of(values[-1]), has_event_key=has_event_key)
+                self._queue.record_progress(scan.request, scan.key_of(values[-1]), has_event_key=has_event_key)
             if not (ended and is_last):  # The locks are released before the last rows are written to Kafka.
                 yield True
 

@@ -4,8 +4,6 @@ import re
 from collections.abc import Iterable
 from typing import Final
 
-from msgspec.structs import replace
-
 from ottla.connect.connectors.debezium.filters import TableId
 from ottla.connect.connectors.debezium.incremental import IncrementalSnapshot
 from ottla.connect.connectors.debezium.tables import Row
@@ -115,10 +113,8 @@ class Statement:
         self._history.put(table, definition)
         if not is_unchanged and (reason := self._backfill_reason(change, outcome)):
             self._backfills[table] = reason
-        elif change.kind == "ALTER" and definition is not None:
-            self._restart_if_reordered(table, definition)
-            if before is not None:
-                self._sample_added_columns(table, before, definition)
+        elif change.kind == "ALTER" and definition is not None and before is not None:
+            self._sample_added_columns(table, before, definition)
         elif change.kind == "CREATE" and definition is not None and not is_unchanged:
             self._begin_keyless_copy(table, definition)
         return definition
@@ -133,13 +129,6 @@ class Statement:
         if change.edit is not None and outcome.definition is None:
             return "it was created by a statement that may have filled it"
         return None
-
-    def _restart_if_reordered(self, table: TableId, definition: TableDefinition) -> None:
-        """Another collation or order of labels keeps all values, but a snapshot cannot go on from its last key."""
-        request = self._capture.queue.pending.get(table)
-        has_text_key = any(column.has_charset and column.name in definition.key for column in definition.columns)
-        if request is not None and request.last_key is not None and has_text_key:
-            self._capture.queue.put(replace(request, last_key=None, end_key=None))
 
     def _sample_added_columns(self, table: TableId, before: TableDefinition, after: TableDefinition) -> None:
         capture = self._capture
