@@ -207,7 +207,10 @@ def test_a_value_without_a_conversion_waits_for_a_snapshot(pg: Db) -> None:
         copy.write(id=2, n=2)
         copy.run()
         assert "the record shop.t-0 at offset 0 cannot be written to the column n" in copy.status
-        assert "take a snapshot of the source's table, or if that is gone, leave its topic out" in copy.status
+        assert copy.status.endswith(
+            "take a snapshot of the source's table, or if that is gone, leave its topic out of this connector, "
+            "and the copy stays outdated"
+        )
         copy.write(id=1, n=1)
         copy.settle()
     assert pg.rows() == [(1, 1), (2, 2)]
