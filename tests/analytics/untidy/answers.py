@@ -21,7 +21,8 @@ from ottla.client.sync import Producer
 
 TOLERANCE = 1e-9
 """DuckDB computes with floats, where a topic's fractions may be exact."""
-ISO_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+Z)?")
+LOCAL_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d")
+UTC_TIMESTAMP = re.compile(r"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d(\.\d+)?Z")
 
 
 def send_lines(bootstrap: str, topic: str, lines: list[bytes]) -> None:
@@ -53,7 +54,7 @@ def differences(bootstrap: str, topic: str, file: Path, rng: Random, count: int)
 def _convert_timestamps(original: duckdb.DuckDBPyConnection, name: str) -> None:
     """DuckDB mostly reads ISO timestamps as text if only some have a `T`. That text has the wrong order.
 
-    DuckDB 1.5 also reads some with a fraction as text.
+    DuckDB 1.5 also reads some with a fraction as text. If only some have a time zone, text is right.
     """
     table = original.table(name)
     for column, kind in zip(table.columns, table.types, strict=True):
@@ -73,7 +74,10 @@ def _with_timestamps(kind: DuckDBPyType, values: list[Any]) -> DuckDBPyType:
     if kind.id == "list":
         [(_, child)] = kind.children
         return duckdb.list_type(_with_timestamps(child, [element for value in values for element in value]))
-    return TIMESTAMP if str(kind) == "VARCHAR" and values and all(map(ISO_TIMESTAMP.fullmatch, values)) else kind
+    if str(kind) != "VARCHAR" or not values:
+        return kind
+    is_timestamp = all(map(LOCAL_TIMESTAMP.fullmatch, values)) or all(map(UTC_TIMESTAMP.fullmatch, values))
+    return TIMESTAMP if is_timestamp else kind
 
 
 def _compare(statement: str, connection: Connection, original: duckdb.DuckDBPyConnection) -> Iterator[str]:

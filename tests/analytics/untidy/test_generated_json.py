@@ -18,19 +18,27 @@ from harness import seeds
 
 FILES = int(os.environ.get("OTTLA_UNTIDY_FILES", "12"))
 STATEMENTS = 15
-MIXED_TIMESTAMPS = 816057649
-"""The seed of a file in which some timestamps of a field have a `T`, and others a space."""
 
 
-@pytest.mark.parametrize("seed", [*seeds.several(FILES), MIXED_TIMESTAMPS])
+@pytest.mark.parametrize("seed", seeds.several(FILES))
 def test_a_topic_answers_as_its_file(
     seed: int, ottla_bootstrap: str, make_ottla_topic: Callable[..., str], tmp_path: Path
 ) -> None:
+    _check_answers(seed, ottla_bootstrap, make_ottla_topic(), tmp_path)
+
+
+@pytest.mark.parametrize("seed", [816057649, 253441814], ids=["with and without a T", "with and without a time zone"])
+def test_a_field_mixes_notations_of_timestamps(
+    seed: int, ottla_bootstrap: str, make_ottla_topic: Callable[..., str], tmp_path: Path
+) -> None:
+    _check_answers(seed, ottla_bootstrap, make_ottla_topic(), tmp_path)
+
+
+def _check_answers(seed: int, bootstrap: str, topic: str, directory: Path) -> None:
     rng = Random(seed)
     lines = generate_lines(rng)
-    file = tmp_path / "records.jsonl"
+    file = directory / "records.jsonl"
     file.write_bytes(b"\n".join([*lines, b""]))
-    topic = make_ottla_topic()
-    send_lines(ottla_bootstrap, topic, lines)
-    found = differences(ottla_bootstrap, topic, file, rng, STATEMENTS)
+    send_lines(bootstrap, topic, lines)
+    found = differences(bootstrap, topic, file, rng, STATEMENTS)
     assert not found, "\n".join(found)
