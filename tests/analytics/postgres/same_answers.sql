@@ -203,6 +203,11 @@ SELECT x > 0 AND ln(x) > 0, sum(ln(x)) FILTER (WHERE x > 0) OVER () FROM (VALUES
 SELECT count(*) FROM (SELECT ln(ratio) AS l FROM sales WHERE ratio > 0 AND small >= 0 AND sqrt(small) > 1) t WHERE l < 1
 SELECT x > 0 AND ln(x) > 0 AND sqrt(ln(x)) > 1, x = 0 OR 4 / x IN (1, 2), NOT (x > 0 AND 1 < ln(x)), x > 0 AND ln(x) IS DISTINCT FROM NULL FROM (VALUES (0), (0.5), (4), (NULL)) t(x)
 SELECT y <> 0 AND x / y > 0 AND ln(x) > 0 FROM (VALUES (1, 0), (0, 1), (4, 2)) t(x, y)
+-- Products of quotients
+SELECT (a / 3 * 100.0) * (b / 8.0), (b / 8.0) * (a / 3 * 100.0) FROM (VALUES (3.86, -10), (0.02, 4999), (-999.98, 7), (NULL, 1)) t(a, b)
+SELECT (a / 3 * 1.19) * (b / 7.0 * 100.0), (a / 3 * 0.123456) * (b / 7.0 * 0.654321) FROM (VALUES (3.86, -10), (0.02, 4999), (-999.98, 7)) t(a, b)
+SELECT a / 3 * 0.123456 * 1.654321 * (b / 7.0) FROM (VALUES (3.86, -10), (0.02, 4999), (-999.98, 7)) t(a, b)
+SELECT (a * 0.5)::text, (a * 0.5 * 0.0000001)::text FROM (VALUES (1.000000000000000001::numeric(38, 18))) t(a)
 -- Large and small literals
 SELECT 1::float + 1e-20, (0 + 1e-20)::float, (1e-20 + 1e-20)::float, 1 + 1e-17 > 1
 SELECT 1e20, (1e20 + 1)::text, (1e37 - 1)::text, (-1.5e25)::text, 1e20 % 7, 100000000000000000001 = 1e20, (1e19 + 1)::text, 1e20::numeric::text, 1e23::float8 = '1e23', 1.2345678901234567e25::float8::text

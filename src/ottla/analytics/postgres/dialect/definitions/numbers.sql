@@ -42,10 +42,11 @@ FUNCTION "*"(a float, b number|text) AS pg._nonzero(a::DOUBLE * b::DOUBLE, a, b:
 FUNCTION "*"(a exact|text, b float) AS pg._nonzero(a::DOUBLE * b::DOUBLE, a::DOUBLE, b);
 FUNCTION "*"(a quotient, b long_fraction) AS pg._product(a, b);
 FUNCTION "*"(a long_fraction, b quotient) AS pg._product(a, b);
+FUNCTION "*"(a quotient_multiple, b quotient_multiple) AS pg._product(a, b);
 FUNCTION "*"(a interval, b numeric) AS a * b::DOUBLE;
 FUNCTION "*"(a numeric, b interval) AS b * a::DOUBLE;
 
--- With the places of a quotient. DuckDB's own product would have up to 36, and overflow at 100.
+-- With the places of a quotient. DuckDB's own product has the places of both factors: with 36, it overflows at 100.
 FUNCTION _product(a, b) AS (trunc(a) * b)::DECIMAL(38, {{places}}) + ((a % 1) * trunc(b))::DECIMAL(38, {{places}})
     + ((a % 1)::DECIMAL(19, 18) * (b % 1)::DECIMAL(19, 18))::DECIMAL(38, {{places}});
 
