@@ -206,7 +206,7 @@ SELECT y <> 0 AND x / y > 0 AND ln(x) > 0 FROM (VALUES (1, 0), (0, 1), (4, 2)) t
 -- Products of quotients
 SELECT (a / 3 * 100.0) * (b / 8.0), (b / 8.0) * (a / 3 * 100.0) FROM (VALUES (3.86, -10), (0.02, 4999), (-999.98, 7), (NULL, 1)) t(a, b)
 SELECT (a / 3 * 1.19) * (b / 7.0 * 100.0), (a / 3 * 0.123456) * (b / 7.0 * 0.654321) FROM (VALUES (3.86, -10), (0.02, 4999), (-999.98, 7)) t(a, b)
-SELECT a / 3 * 0.123456 * 1.654321 * (b / 7.0) FROM (VALUES (3.86, -10), (0.02, 4999), (-999.98, 7)) t(a, b)
+SELECT a / 3 * 1.5000 * 2.000000 * (b / 8.0) FROM (VALUES (100.00, 80), (3.86, -10), (0.02, 4999), (-999.98, 7)) t(a, b)
 SELECT (a * 0.5)::text, (a * 0.5 * 0.0000001)::text FROM (VALUES (1.000000000000000001::numeric(38, 18))) t(a)
 -- Large and small literals
 SELECT 1::float + 1e-20, (0 + 1e-20)::float, (1e-20 + 1e-20)::float, 1 + 1e-17 > 1

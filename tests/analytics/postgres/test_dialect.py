@@ -80,6 +80,16 @@ def test_listed_queries_have_the_same_answers(both, sales, line):
     assert not difference(statement, ours, theirs)
 
 
+@each_row("places", range(18, 39))
+def test_a_product_with_a_factor_just_below_one_is_right_or_refused(both, places):
+    statement = f"SELECT a * (b / 8.0) FROM (VALUES ('0.{'9' * places}'::numeric(38, {places}), 6)) t(a, b)"
+    ours, theirs = (ask(connection, statement) for connection in both)
+    if isinstance(ours, Answer) or places <= 28:
+        assert not difference(statement, ours, theirs)
+    else:
+        assert isinstance(ours, psycopg.errors.NumericValueOutOfRange)
+
+
 def test_a_keyword_that_only_duckdb_reserves_is_a_name(both):
     client, real = both
     reserved = {word for (word,) in real.execute("SELECT word FROM pg_get_keywords() WHERE catcode IN ('R', 'T')")}

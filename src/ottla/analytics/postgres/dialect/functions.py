@@ -40,7 +40,7 @@ _KINDS: Final = {
     "numeric": _NUMERIC,
     "exact": f"{_INTEGER}|{_NUMERIC}",
     "quotient": r"DECIMAL\(38,(18|{{places}})\)",
-    "quotient_multiple": r"DECIMAL\(38,(1[89]|[23]\d)\)",
+    "quotient_multiple": r"DECIMAL\(38,(1[89]|2[0-8])\)",  # With more places, x % 1 is a double.
     "long_fraction": r"DECIMAL\(\d+,([7-9]|1[0-8])\)",
     "long_whole": r"DECIMAL\(\d+,(\d|1[0-7])\)",
     "real": "FLOAT",
