@@ -46,6 +46,8 @@ class _Candidate(NamedTuple):
     score: tuple[int, bool, int]
     """Expected names in the header, whether the rows have its width, and that width."""
     layout: Layout
+    is_regular: bool = False
+    """The first line splits like all rows, and not like a sentence with commas. So it is no title."""
 
 
 def folded(name: str) -> str:
@@ -75,6 +77,9 @@ def detect_layout(
     # With the wrong delimiter, text follows closing quotes.
     dialects = [replace(dialect, delimiter=delimiter, after_quote="text") for delimiter in delimiters]
     candidates = [_candidate(_rows(sample, start, tried), tried, options, names) for tried in dialects]
+    if any(candidate.is_regular for candidate in candidates):
+        # Otherwise `id,tags` above `1,a;b;c` would be the title of a table with semicolons.
+        candidates = [candidate for candidate in candidates if candidate.score[0] or not candidate.layout.has_titles]
     best, *others = sorted(candidates, key=lambda candidate: candidate.score, reverse=True)
     matched, consistent, width = best.score
     # A pipe may stay open: do not wait for a whole sample if the first lines leave no doubt.
@@ -123,7 +128,10 @@ def _candidate(rows: Sequence[_Row], dialect: Dialect, options: CsvFormat, names
     if index and not consistent and not matches[index]:
         index, header, width = 0, rows[0], len(rows[0].cells)
     pads_cells = width > 1 and _is_padded(header, dialect)
-    return _Candidate((matches[index], consistent, width), Layout(delimiter, header.line, index > 0, pads_cells))
+    # The sample can end inside its last row.
+    is_regular = not index and consistent and not pads_cells and all(len(row.cells) == width for row in body[:-1])
+    layout = Layout(delimiter, header.line, index > 0, pads_cells)
+    return _Candidate((matches[index], consistent, width), layout, is_regular)
 
 
 def _is_padded(header: _Row, dialect: Dialect) -> bool:

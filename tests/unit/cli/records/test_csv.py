@@ -106,6 +106,23 @@ def test_what_a_csv_writer_wrote_comes_back(rows: list[list[str]], delimiter: st
     assert [list(value.values()) for value in values(text.getvalue(), piece_size=piece_size)] == table
 
 
+@pytest.mark.parametrize("piece_size", [1, 1000])
+@pytest.mark.parametrize("tags_per_row", [2, 3])
+@pytest.mark.parametrize(("delimiter", "between_tags"), [",;", ",|", ",\t", ";,", "\t,", "|,"])
+def test_cells_with_lists_do_not_make_the_header_a_title(
+    delimiter: str, between_tags: str, tags_per_row: int, piece_size: int
+) -> None:
+    rows = [{"id": str(number), "tags": between_tags.join("abc"[:tags_per_row])} for number in range(3)]
+    text = "".join(delimiter.join(cells) + "\n" for cells in [["id", "tags"], *(row.values() for row in rows)])
+    assert values(text, piece_size=piece_size) == rows
+
+
+@pytest.mark.parametrize("titles", ["Sales, 2026\n", "Sales,2026\nNorth,South\nDraft\n"])
+def test_a_title_can_have_as_many_commas_as_each_row(titles: str) -> None:
+    text = f"{titles}name;price, EUR;count\npen;1,5;3\nink;2,5;4\n"
+    assert [list(row.values()) for row in values(text)] == [["pen", "1,5", "3"], ["ink", "2,5", "4"]]
+
+
 def test_rows_of_an_open_pipe_are_not_held_back() -> None:
     file = CsvFile("stdin", CsvOptions(), ProduceOptions(topic="t"), Schemas("t", {}))
     assert [record[1] for record in file.feed(b"a,b\n1,2\n").values()] == [b'{"a":"1","b":"2"}']
