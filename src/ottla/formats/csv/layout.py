@@ -47,7 +47,7 @@ class _Candidate(NamedTuple):
     """Expected names in the header, whether the rows have its width, and that width."""
     layout: Layout
     is_regular: bool = False
-    """The first line splits like all rows, and not like a sentence with commas. So it is no title."""
+    """The first line splits like all rows, and nothing marks it as a title or a comment."""
 
 
 def folded(name: str) -> str:
@@ -129,9 +129,10 @@ def _candidate(rows: Sequence[_Row], dialect: Dialect, options: CsvFormat, names
         index, header, width = 0, rows[0], len(rows[0].cells)
     pads_cells = width > 1 and _is_padded(header, dialect)
     # The sample can end inside its last row.
-    is_regular = not index and consistent and not pads_cells and all(len(row.cells) == width for row in body[:-1])
+    is_even = consistent and all(len(row.cells) == width for row in body[:-1])
+    is_like_title = pads_cells or header.before_blank or header.text.startswith("#") or not any(header.cells[1:])
     layout = Layout(delimiter, header.line, index > 0, pads_cells)
-    return _Candidate((matches[index], consistent, width), layout, is_regular)
+    return _Candidate((matches[index], consistent, width), layout, is_even and not index and not is_like_title)
 
 
 def _is_padded(header: _Row, dialect: Dialect) -> bool:

@@ -117,10 +117,19 @@ def test_cells_with_lists_do_not_make_the_header_a_title(
     assert values(text, piece_size=piece_size) == rows
 
 
-@pytest.mark.parametrize("titles", ["Sales, 2026\n", "Sales,2026\nNorth,South\nDraft\n"])
+@pytest.mark.parametrize(
+    "titles", ["Sales, 2026\n", "Sum: 1.234,56\n\n", "# a,b\n", "Sales,2026\nNorth,South\nDraft\n"]
+)
 def test_a_title_can_have_as_many_commas_as_each_row(titles: str) -> None:
     text = f"{titles}name;price, EUR;count\npen;1,5;3\nink;2,5;4\n"
     assert [list(row.values()) for row in values(text)] == [["pen", "1,5", "3"], ["ink", "2,5", "4"]]
+
+
+def test_two_columns_with_decimal_commas_need_no_option() -> None:
+    assert values("name;price\npen;1,50\nink;2,50\n") == [
+        {"name": "pen", "price": "1,50"},
+        {"name": "ink", "price": "2,50"},
+    ]
 
 
 def test_rows_of_an_open_pipe_are_not_held_back() -> None:
@@ -181,6 +190,7 @@ def test_columns_without_a_name_can_be_dropped() -> None:
         ("a,a\n1,2\n", "line 1: there is more than one column 'a'"),
         (",a\n0,1\n1,2\n", "line 2: column 1 has a value, but no name"),
         ("a,b;c\n1,2;3\n", "both ',' and ';' could be the delimiter"),
+        ("Prices;\nname;price\npen;1,50\nink;2,50\n", "both ',' and ';' could be the delimiter"),
         ("a,b\n1,привет\n".encode("cp1251"), "line 2: byte 0xef is not valid UTF-8"),
         ("a,b\né,1\n".encode() + b"\xe9,2\n", "line 3: byte 0xe9 is not valid UTF-8"),
         (PLAIN.encode("utf-16-le"), "looks like UTF-16 without a byte-order mark"),
