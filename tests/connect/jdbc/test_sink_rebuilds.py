@@ -9,6 +9,7 @@ from unittest.mock import Mock
 import pytest
 
 from harness.change_pipeline import (
+    Cents,
     Json,
     JsonText,
     Pipeline,
@@ -426,6 +427,19 @@ def test_defaults_are_carried_over(dialect: str, request: pytest.FixtureRequest)
         copy.settle()
     db.run("INSERT INTO t (nr) VALUES (2)")
     assert db.rows(columns="nr, n") == [(1, 1), (2, 7)]
+
+
+def test_a_default_that_the_new_column_refuses_is_lost_and_logged(mysql: Db, caplog: pytest.LogCaptureFixture) -> None:
+    with pipeline(mysql) as copy:
+        copy.write(id=1, n=Cents("ZA=="), m=0)
+        copy.settle()
+        mysql.run("ALTER TABLE t ALTER COLUMN n SET DEFAULT 9999999999.99, ALTER COLUMN m SET DEFAULT 7")
+        copy.write("nr", nr=1, n=1, m=1)
+        copy.delete(id=1)
+        copy.settle()
+    mysql.run("INSERT INTO t (nr, n) VALUES (2, 2)")
+    assert mysql.rows(columns="nr, n, m") == [(1, 1, 1), (2, 2, 7)]
+    assert "without the defaults of dropped or retyped columns table=t columns=['n']" in caplog.text
 
 
 def test_a_tombstone_that_compaction_has_removed_is_noticed(db: Db) -> None:

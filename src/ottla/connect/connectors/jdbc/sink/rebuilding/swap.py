@@ -91,6 +91,7 @@ SELECT action FROM statements ORDER BY step, action
 """
 """The statements that give the new table what the old one has, once it has that one's name."""
 _MYSQL_INDEXES: Final = ("KEY ", "UNIQUE KEY ", "FULLTEXT KEY ", "SPATIAL KEY ")
+_MYSQL_INVALID_DEFAULT: Final = 1067
 _MYSQL_COLUMN: Final = re.compile(r"(`(?:[^`]|``)+`)(.*?)( DEFAULT .*)?( COMMENT '[^']*'.*)")
 
 
@@ -129,13 +130,14 @@ def lost_defaults(old: Table, new: Table) -> list[str]:
     return [column.name for column in with_defaults if families.get(column.name) != source_family(column)]
 
 
-def swap(database: Database, names: Names) -> None:
-    """Give the new table the table's name, and drop the old one.
+def swap(database: Database, names: Names) -> list[str]:
+    """Give the new table the table's name, and drop the old one. Return the columns that refuse their old default.
 
     Raises ``TableError``, ``TableBusyError`` and the driver's errors.
     """
     table, new, old = (database.quote(*parts) for parts in names)
     exists = bool(database.columns(*names.table))
+    refusing = []
     match database.dialect:
         case "postgres":
             _swap_postgres(database, names, exists=exists)
@@ -145,14 +147,27 @@ def swap(database: Database, names: Names) -> None:
             for line in _mysql_lines(database, table):
                 if line.startswith(_MYSQL_INDEXES) and line not in present:
                     execute_ddl(database, f"ALTER TABLE {new} ADD {line}")
-            for column in _with_old_defaults(_mysql_lines(database, table), present):
-                execute_ddl(database, f"ALTER TABLE {new} MODIFY {column}")
+            refusing = _copy_mysql_defaults(database, table, new)
             execute_ddl(database, f"RENAME TABLE {table} TO {old}, {new} TO {table}")
             database.execute(f"DROP TABLE {old}")
         case "mysql":
             execute_ddl(database, f"RENAME TABLE {new} TO {table}")
         case "sqlite":
             apply_alteration(database, sqlite_replacement(database, names.table[-1], new))
+    return refusing
+
+
+def _copy_mysql_defaults(database: Database, table: str, new: str) -> list[str]:
+    """Return the columns that refuse their old default, as ``SMALLINT`` does that of a ``DECIMAL``."""
+    refusing = []
+    for name, definition in _with_old_defaults(_mysql_lines(database, table), _mysql_lines(database, new)):
+        try:
+            execute_ddl(database, f"ALTER TABLE {new} MODIFY {name}{definition}")
+        except Exception as error:
+            if error.args[:1] != (_MYSQL_INVALID_DEFAULT,):
+                raise
+            refusing.append(name[1:-1].replace("``", "`"))
+    return refusing
 
 
 def _swap_postgres(database: Database, names: Names, *, exists: bool) -> None:
@@ -186,8 +201,11 @@ def _swap_postgres(database: Database, names: Names, *, exists: bool) -> None:
     database.execute("COMMIT")
 
 
-def _with_old_defaults(old_lines: Sequence[str], new_lines: Sequence[str]) -> Iterator[str]:
-    """Yield the definitions of the new columns that lack the default of the old one with their name and comment."""
+def _with_old_defaults(old_lines: Sequence[str], new_lines: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the quoted name and the definition of each new column that lacks the default of the old one.
+
+    That is the column with the same name and comment.
+    """
     defaults = {}
     for match in filter(None, map(_MYSQL_COLUMN.fullmatch, old_lines)):
         name, _, default, comment = match.groups()
@@ -195,7 +213,7 @@ def _with_old_defaults(old_lines: Sequence[str], new_lines: Sequence[str]) -> It
     for match in filter(None, map(_MYSQL_COLUMN.fullmatch, new_lines)):
         name, declaration, default, comment = match.groups()
         if (wanted := defaults.get((name, comment))) not in (None, " DEFAULT NULL", default):
-            yield f"{name}{declaration}{wanted}{comment}"
+            yield name, f"{declaration}{wanted}{comment}"
 
 
 def _regclass(database: Database, table: str) -> str:

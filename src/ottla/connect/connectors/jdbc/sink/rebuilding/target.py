@@ -117,7 +117,7 @@ class TableTarget:
         try:
             with about_table(self._database, self._table):
                 if self._has_new_table:
-                    swap(self._database, self._names())
+                    lost += swap(self._database, self._names())
                 elif old is not None:
                     self._empty(old)
         except TableError as error:
