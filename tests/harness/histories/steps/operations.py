@@ -89,6 +89,8 @@ def change_publication(script: Script) -> None:
 def revoke_privilege(script: Script) -> None:
     table = script.table(lambda _: script.setup.role != "superuser")
     if script.is_postgres:
+        if script.setup.role == "owner" and any(other.reference for other in script.tables):
+            raise NotApplicableError  # PostgreSQL checks a foreign key with the privileges of the tables' owner.
         script.sql(f"REVOKE SELECT ON {table.name} FROM cdc")
         _repair_table(script, table, "GRANT SELECT ON {} TO cdc")
     elif not script.is_in_effect(script.kind):

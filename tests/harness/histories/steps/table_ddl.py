@@ -90,6 +90,8 @@ def change_partitions(script: Script) -> None:
 
 
 def add_foreign_key(script: Script, *, cascades: bool = False) -> None:
+    if script.is_postgres and script.setup.role == "owner" and script.is_in_effect("privilege"):
+        raise NotApplicableError  # PostgreSQL checks a foreign key with the privileges of the tables' owner.
     parent = script.table(lambda table: table.shape == "integer" and not (table.partitions or table.has_changed_key))
     # Cascading references only point to older tables. Others may form a cycle, or point to their own table.
     children = script.tables[script.tables.index(parent) + 1 :] if cascades else script.tables
