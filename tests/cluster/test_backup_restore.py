@@ -14,7 +14,7 @@ import pytest
 from harness import seeds
 from harness.clusters import ApacheNode, OttlaNode
 from harness.command import Ottla
-from harness.generated_clusters import AUTHORIZER, SOURCE, contents, fill
+from harness.generated_clusters import AUTHORIZER, GROUPS, SOURCE, contents, fill
 from harness.processes import wait_until
 from harness.several import wait_in_sync
 from harness.started import started
@@ -67,6 +67,10 @@ def write_in_transaction(bootstrap: str) -> int:
         return producer.send("plain", b"new", partition=0).offset
 
 
+def has_offsets(admin: Admin, topic: str) -> bool:
+    return any(place.topic == topic for group in GROUPS for place in admin.group_offsets(group))
+
+
 def test_the_copy_equals_the_source_and_leaves_its_bucket_alone(source: Source, ottla: Ottla, tmp_path: Path) -> None:
     before = state_of(source.bucket) | state_of(Path(source.backup))
     listed = ottla("backup", "list", source.backup).stdout.decode()
@@ -85,6 +89,8 @@ def test_the_copy_equals_the_source_and_leaves_its_bucket_alone(source: Source, 
         assert write_in_transaction(node.bootstrap) == source.contents["extents"][TopicPartition("plain", 0)][1]
         with Admin(node.bootstrap) as admin:
             assert admin.delete_topics(["tiered"]) == {"tiered": None}
+            # A stop during the write of their tombstones would log a warning.
+            wait_until(lambda: not has_offsets(admin, "tiered"), seconds=60, what="the deletion of the offsets")
     finally:
         assert node.stop() == 0
     assert re.findall(r".* (?:WARNING|ERROR) .*", node.log_text()) == []
