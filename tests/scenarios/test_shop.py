@@ -56,6 +56,17 @@ def test_a_leak_does_not_level_off() -> None:
     assert len(list(resources.growth_breaches("node", leaking))) == 4
 
 
+@pytest.mark.parametrize("leaked_mib_per_minute", [0, 3])
+def test_files_that_wait_for_retention_neither_are_a_leak_nor_hide_one(leaked_mib_per_minute: int) -> None:
+    def sample_at(second: int, phase: int) -> resources.Sample:
+        mib = 60 + (second + phase) % 300 / 5 + leaked_mib_per_minute * second / 60
+        return resources.Sample({}, 0, 0, round(mib * resources.MIB), {})
+
+    for phase in range(0, 300, 10):
+        samples = [sample_at(second, phase) for second in range(0, 24 * 60, round(resources.SAMPLE_SECONDS))]
+        assert bool(list(resources.growth_breaches("node", samples))) == bool(leaked_mib_per_minute), phase
+
+
 @pytest.mark.parametrize(
     ("earlier", "later", "breach"),
     [

@@ -133,7 +133,8 @@ def _typical(samples: Sequence[Sample]) -> Sample:
         resident_bytes={},
         descriptors=median_low(sample.descriptors for sample in samples),
         kept_bytes=median_low(sample.kept_bytes for sample in samples),
-        cleaned_bytes=median_low(sample.cleaned_bytes for sample in samples),
+        # What a cleanup leaves. Retention runs every five minutes, so a median would depend on where a third begins.
+        cleaned_bytes=min(sample.cleaned_bytes for sample in samples),
         anonymous_bytes={},
     )
 
