@@ -71,6 +71,11 @@ class Shape(NamedTuple):
     """What at least one operator of each graph must satisfy."""
 
 
+def _goes_back(relation: Relation) -> bool:
+    source = relation.source
+    return source is not None and source.disorder_ms > 0 and not source.has_rising_keys
+
+
 CHAINS = Shape(0.2, 0.4, OPERATORS)
 DIAMONDS = Shape(0.7, 0.9, (*OPERATORS, Operator(joins.union, ("stream", "stream"), 20)))
 """Many of its queries read a source on several paths."""
@@ -81,6 +86,13 @@ DELAYED_TABLES = Shape(
     lambda operator, table: operator.draw is joins.join_as_of and table.delays > 0,
 )
 """A stream is joined with a table that is computed from delayed rows, so the steps between them sort."""
+TABLE_AGGREGATES = Shape(
+    0.2,
+    0.4,
+    (*OPERATORS, Operator(operators.aggregate_table, ("table",), 30)),
+    lambda operator, table: operator.draw is operators.aggregate_table and _goes_back(table),
+)
+"""The timestamps of an aggregated table go back, so a row's subtraction can be older than its addition."""
 SHAPES = {"chains": CHAINS, "diamonds": DIAMONDS, "delayed-tables": DELAYED_TABLES}
 
 

@@ -68,7 +68,23 @@ def builds(
     }
 
 
-async def simulate(graph: Graph, random: Random) -> Outcome:
+def with_passing_joins(
+    builds: Mapping[str, Callable[[App], None]], queries: Sequence[Query], random: Random
+) -> dict[str, Callable[[App], None]]:
+    """Let each instance of a table that no stream is joined with start as if one were, or not.
+
+    A server restarts the query in this way when such a join is created or terminated.
+    """
+
+    def build(query: Query, app: App) -> None:
+        _build(query, Environment(keeps_versions=random.random() < 0.5), app)
+
+    looked_up = Lineage(queries).looked_up_by(*queries)
+    tables = (query for query in queries if query.plan.is_table and query.id not in looked_up)
+    return {**builds, **{query.application: partial(build, query) for query in tables}}
+
+
+async def simulate(graph: Graph, random: Random, *, has_passing_joins: bool = False) -> Outcome:
     queries = planned(graph)
     warned = [own for own, query in zip(graph.queries, queries, strict=True) if _is_inexact(query, queries)]
     assert all(query.needs_order for query in warned), warned
@@ -81,10 +97,10 @@ async def simulate(graph: Graph, random: Random) -> Outcome:
         if event.key is not None and event.partition != partition_of(event.key, counts[event.topic])
     }
     warnings: list[str] = []
-    applications = {
-        name: partial(build_for_inputs, build, counts, misplaced)
-        for name, build in builds(queries, lambda _, message: warnings.append(message)).items()
-    }
+    topologies = builds(queries, lambda _, message: warnings.append(message))
+    if has_passing_joins:
+        topologies = with_passing_joins(topologies, queries, random)
+    applications = {name: partial(build_for_inputs, build, counts, misplaced) for name, build in topologies.items()}
     simulation = Simulation(applications, counts, graph.events, random, step_ms=STEP_MS if graph.becomes_idle else 0)
     await simulation.run(graph.queries[-1].result, history=graph.history, may_wait=True)
     records: dict[str, list[Record]] = {result: [] for result in graph.results if result not in inexact}

@@ -14,7 +14,7 @@ import pytest
 
 from harness import seeds
 from harness.event_time import simulation
-from harness.graphs.generator import CHAINS, DELAYED_TABLES, DIAMONDS, Shape, generate_graph
+from harness.graphs.generator import CHAINS, DELAYED_TABLES, DIAMONDS, TABLE_AGGREGATES, Shape, generate_graph
 from harness.graphs.graph import differences
 from harness.graphs.oracle import expected_rows
 from harness.graphs.simulated import build_for_inputs, builds, planned, simulate
@@ -49,17 +49,24 @@ FAILED_DIAMONDS = (
 )
 FAILED_DELAYS = (106, 124, 149)
 """The timestamps of a row go back, in the side of a join that is not delayed."""
+FAILED_PASSING_JOINS = (39, 80, 97)
+"""A task that sorts reads the changes of a table from one that does not."""
 ONLY_IN_PULL_QUERIES = {steps.Snapshot, steps.Sort}
 
 
 async def faults(
-    seed: int, monkeypatch: pytest.MonkeyPatch, *, pre_aggregates: bool = False, shape: Shape = CHAINS
+    seed: int,
+    monkeypatch: pytest.MonkeyPatch,
+    *,
+    pre_aggregates: bool = False,
+    shape: Shape = CHAINS,
+    has_passing_joins: bool = False,
 ) -> list[str]:
     random = Random(seed)
     simulation.set_small_limits(random, monkeypatch, pre_aggregates=pre_aggregates)
     monkeypatch.setattr(topology, "UNCOALESCED_RECORDS", 0)
     graph = generate_graph(seed, RECORDS, shape=shape)
-    outcome = await simulate(graph, random)
+    outcome = await simulate(graph, random, has_passing_joins=has_passing_joins)
     found = differences(outcome.rows, expected_rows(graph), has_older_rows=outcome.has_older_rows)
     if outcome.late_records:
         found.append(f"{outcome.late_records} late records")
@@ -89,6 +96,13 @@ async def test_so_do_queries_that_read_a_source_on_several_paths(seed: int, monk
 async def test_so_do_joins_with_delayed_tables(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     choose_path(monkeypatch, in_columns=False)
     found = await faults(seed, monkeypatch, shape=DELAYED_TABLES)
+    assert not found, "\n".join(found)
+
+
+@pytest.mark.parametrize("seed", [*seeds.several(max(1, CASES // 5)), *FAILED_PASSING_JOINS])
+async def test_so_do_tables_while_joins_with_them_come_and_go(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    choose_path(monkeypatch, in_columns=False)
+    found = await faults(seed, monkeypatch, shape=TABLE_AGGREGATES, has_passing_joins=True)
     assert not found, "\n".join(found)
 
 

@@ -174,7 +174,9 @@ def _is_as_read(flow: Flow[Any, Any]) -> bool:
     return any(_passes_values_to(source, flow.node) for source in sources)
 
 
-def repartitioned(flow: Flow[Any, Any], name: str, partitions: int | None = None) -> Source:
+def repartitioned(
+    flow: Flow[Any, Any], name: str, partitions: int | None = None, *, subtracts_rows: bool = False
+) -> Source:
     """Write records to the topic ``APP-NAME-repartition``. Return the source that reads them back."""
     if partitions is not None and (type(partitions) is not int or partitions < 1):
         raise TopologyError(f"partitions={partitions!r} must be a positive integer")
@@ -185,6 +187,7 @@ def repartitioned(flow: Flow[Any, Any], name: str, partitions: int | None = None
     source = add_source(topology, Source(label="source", topics=(topic,), key=key, value=value))
     source.key, source.value = key, value  # The subjects of an internal topic are those of its writer.
     sink = Sink(label="sink", build=build, topic=topic, repartition=True, partitions=partitions, reader=source)
+    sink.subtracts_rows = subtracts_rows
     flow.node.children.append(sink)
     return source
 

@@ -158,8 +158,8 @@ class Table(Flow[K, V]):
         key, value = serde_or(key), serde_or(value)
         select = synchronous(function, "key", "value")
         node = self._in_order()._step("group_by", regroup.regroup, select, repartition_key(key), stored(value))
-        source = repartitioned(Flow(self.topology, node, key, regroup.change_serde(stored(value))), name)
-        return GroupedTable(self.topology, source, key, value)
+        changes: Flow[X, Any] = Flow(self.topology, node, key, regroup.change_serde(stored(value)))
+        return GroupedTable(self.topology, repartitioned(changes, name, subtracts_rows=True), key, value)
 
     def current(self, *, name: str) -> Table[K, V]:
         """Return a copy of this table that is read to its end before the records of a stream are joined with it.

@@ -21,6 +21,12 @@ class TaskOrdering(Struct, frozen=True, kw_only=True):
     outputs: frozenset[str] = frozenset()
     """The ordered repartition topics that they write."""
     unordered_repartitions: frozenset[str] = frozenset()
+    stamped: frozenset[str] = frozenset()
+    """The repartition topics that get order times: the ordered ones, and all with the changes of a grouped table.
+
+    Whether a topic is sorted can change while it has unread records, and by timestamps alone a row's subtraction could
+    then precede its addition.
+    """
     results: frozenset[str] = frozenset()
     """Their other output topics, whose readers may be any applications."""
 
@@ -69,10 +75,13 @@ class Ordering:
 
     def of(self, part: SubTopology) -> TaskOrdering:
         repartitions = frozenset(_repartitions_written_by(part))
+        outputs = repartitions.intersection(self.writers)
+        changes = (node.topic for node in walk(part.sources) if isinstance(node, Sink) and node.subtracts_rows)
         return TaskOrdering(
             inputs=self.inputs_of(part),
-            outputs=repartitions.intersection(self.writers),
-            unordered_repartitions=repartitions.difference(self.writers),
+            outputs=outputs,
+            unordered_repartitions=repartitions - outputs,
+            stamped=outputs.union(changes),
             results=frozenset(self._tracked_results(part)),
         )
 

@@ -69,7 +69,7 @@ class OutputOrder:
     def track(self, output: Output) -> Output:
         """Return records as they are to be written."""
         topic = output.topic
-        if topic in self._ordering.outputs:
+        if topic in self._ordering.stamped:
             return stamp(output, self._processor_metadata)
         if topic in self._ordering.results and self._partitioning is not None:
             return self._track_result(output, self._partitioning)
