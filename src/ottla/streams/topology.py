@@ -121,8 +121,8 @@ class Sink(Node, kw_only=True, eq=False):
     """The role of a foreign-key join's topic. It takes its partition count from the table that its records meet."""
     reader: Source | None = None
     """The source that reads a repartition topic back."""
-    subtracts_rows: bool = False
-    """Whether its records subtract what earlier ones have added, so that even a count needs each task's order."""
+    has_retractions: bool = False
+    """Whether its records can take back what earlier ones have added, so that even a count needs each task's order."""
 
 
 class DynamicSink(Node, kw_only=True, eq=False):

@@ -175,7 +175,7 @@ def _is_as_read(flow: Flow[Any, Any]) -> bool:
 
 
 def repartitioned(
-    flow: Flow[Any, Any], name: str, partitions: int | None = None, *, subtracts_rows: bool = False
+    flow: Flow[Any, Any], name: str, partitions: int | None = None, *, has_retractions: bool = False
 ) -> Source:
     """Write records to the topic ``APP-NAME-repartition``. Return the source that reads them back."""
     if partitions is not None and (type(partitions) is not int or partitions < 1):
@@ -187,7 +187,7 @@ def repartitioned(
     source = add_source(topology, Source(label="source", topics=(topic,), key=key, value=value))
     source.key, source.value = key, value  # The subjects of an internal topic are those of its writer.
     sink = Sink(label="sink", build=build, topic=topic, repartition=True, partitions=partitions, reader=source)
-    sink.subtracts_rows = subtracts_rows
+    sink.has_retractions = has_retractions
     flow.node.children.append(sink)
     return source
 

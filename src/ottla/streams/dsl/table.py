@@ -159,7 +159,7 @@ class Table(Flow[K, V]):
         select = synchronous(function, "key", "value")
         node = self._in_order()._step("group_by", regroup.regroup, select, repartition_key(key), stored(value))
         changes: Flow[X, Any] = Flow(self.topology, node, key, regroup.change_serde(stored(value)))
-        return GroupedTable(self.topology, repartitioned(changes, name, subtracts_rows=True), key, value)
+        return GroupedTable(self.topology, repartitioned(changes, name, has_retractions=True), key, value)
 
     def current(self, *, name: str) -> Table[K, V]:
         """Return a copy of this table that is read to its end before the records of a stream are joined with it.

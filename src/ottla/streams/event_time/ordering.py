@@ -22,10 +22,10 @@ class TaskOrdering(Struct, frozen=True, kw_only=True):
     """The ordered repartition topics that they write."""
     unordered_repartitions: frozenset[str] = frozenset()
     stamped: frozenset[str] = frozenset()
-    """The repartition topics that get order times: the ordered ones, and all with the changes of a grouped table.
+    """The repartition topics that get order times: the ordered ones, and all with retractions.
 
-    Whether a topic is sorted can change while it has unread records, and by timestamps alone a row's subtraction could
-    then precede its addition.
+    Whether a topic is sorted can change while it has unread records, and by timestamps alone a retraction could then
+    precede the record that it takes back.
     """
     results: frozenset[str] = frozenset()
     """Their other output topics, whose readers may be any applications."""
@@ -76,12 +76,12 @@ class Ordering:
     def of(self, part: SubTopology) -> TaskOrdering:
         repartitions = frozenset(_repartitions_written_by(part))
         outputs = repartitions.intersection(self.writers)
-        changes = (node.topic for node in walk(part.sources) if isinstance(node, Sink) and node.subtracts_rows)
+        retracting = (node.topic for node in walk(part.sources) if isinstance(node, Sink) and node.has_retractions)
         return TaskOrdering(
             inputs=self.inputs_of(part),
             outputs=outputs,
             unordered_repartitions=repartitions - outputs,
-            stamped=outputs.union(changes),
+            stamped=outputs.union(retracting),
             results=frozenset(self._tracked_results(part)),
         )
 

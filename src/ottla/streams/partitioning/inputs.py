@@ -104,6 +104,7 @@ def with_repartitioned(topology: Topology, placements: Mapping[str, Placement]) 
 def _forwarder(source: Source, topic: str, target: str, placement: Placement) -> Source:
     build = partial(_ForwardInput, target, placement, by_key=_is_keyed(source))
     sink = Sink(label="sink", build=build, topic=target, repartition=True, partitions=placement.count)
+    sink.has_retractions = True  # Any input may have erasures.
     return Source(
         label="source",
         topics=(topic,),

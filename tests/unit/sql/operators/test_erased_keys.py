@@ -2,11 +2,24 @@
 
 from __future__ import annotations
 
+import json
+from math import inf
+
 import pytest
 
+from harness.graphs.simulated import build_for_inputs
+from harness.sql_log import CommandLog
 from harness.sql_session import Record, Session
 from ottla.model import TopicPartition
 from ottla.operations.applications.loss_counts import ERASED, from_entries
+from ottla.sql.operators.environment import Environment
+from ottla.sql.operators.topology import build_query
+from ottla.streams import App
+from ottla.streams.batch import Input
+from ottla.streams.event_time.ordering import Ordering
+from ottla.streams.event_time.watermark import WatermarkBound
+from ottla.streams.stores import MemoryBackend, Store
+from ottla.streams.task import Task
 
 
 def session_with(*statements: str) -> Session:
@@ -75,6 +88,50 @@ def test_another_aggregation_keeps_its_rows_and_counts_the_erasure(select: str) 
     rows = session.table()
     session.send("S", erasure("a"))
     assert (session.table(), unapplied(session), list(session.errors)) == (rows, 1, [])
+
+
+def tasks_of_sum_over_misplaced_keys(*, is_joined: bool) -> tuple[Task, Task]:
+    """Return the task that repartitions the input, and the one that aggregates it."""
+    (query,) = CommandLog(
+        "CREATE STREAM s (id STRING KEY, n INT) WITH (KAFKA_TOPIC='S', VALUE_FORMAT='JSON');"
+        "CREATE TABLE t AS SELECT id, SUM(n) AS n FROM s GROUP BY id;"
+    ).catalog.queries.values()
+
+    def build(app: App) -> None:
+        build_query(query, app.topology, Environment(keeps_versions=is_joined))
+
+    app = App(query.application, "127.0.0.1:1")
+    build_for_inputs(build, {"S": 2, "T": 2}, {"S"}, app)
+    parts = app.topology.split()
+    writer, reader = (
+        Task(
+            part,
+            0,
+            {spec.name: Store(spec, MemoryBackend()) for spec in part.stores},
+            ordering=Ordering(parts).of(part),
+        )
+        for part in sorted(parts, key=lambda part: "S" not in part.topics)
+    )
+    return writer, reader
+
+
+@pytest.mark.parametrize(
+    ("changes", "row"), [([(1, 100), (None, 200), (7, 150)], {"N": 7}), ([(1, 300), (None, 200)], None)]
+)
+def test_an_erasure_keeps_its_place_if_a_join_is_created_while_it_is_repartitioned(
+    changes: list[tuple[int | None, int]], row: dict[str, int] | None
+) -> None:
+    writer, _ = tasks_of_sum_over_misplaced_keys(is_joined=False)
+    _, reader = tasks_of_sum_over_misplaced_keys(is_joined=True)
+    values = [None if n is None else b'{"N": %d}' % n for n, _ in changes]
+    headers = [(("ottla.erased", b"true"),) if value is None else () for value in values]
+    offsets = list(range(len(changes)))
+    writer.add(Input("S", [b"a"] * len(changes), values, [time for _, time in changes], offsets, len(changes), headers))
+    (sent,) = writer.process() + writer.flush()
+    reader.add(Input(sent.topic, sent.keys, sent.values, sent.timestamps, offsets, len(changes), sent.headers))
+    reader.accept([WatermarkBound(time=inf, known_until={sent.topic: inf})])
+    *_, last = (value for output in reader.process() + reader.flush() for value in output.values)
+    assert (last and json.loads(last)) == row
 
 
 def test_a_select_has_no_row_for_the_tombstone() -> None:
