@@ -57,6 +57,8 @@ def _rows(
 def _comparable(value: object, is_document: bool) -> object:
     if is_document and isinstance(value, str):
         return repr(json.loads(value, object_pairs_hook=sorted, parse_float=Decimal))
+    if isinstance(value, dict | list):  # The sink has made the column JSON since its type was read.
+        return repr(value)
     return bytes(value) if isinstance(value, memoryview) else value
 
 
