@@ -251,8 +251,9 @@ def test_deleted_input_and_failed_expressions_are_reported(tmp_path: Path) -> No
             "ok connectors: 2 running",
             f"query {query} has dropped 5 records (deleted before they were read: 3, failed expression: 2)",
         )
-        rows = wait_for_rows(ottla, lambda rows: all(reason in text_of(rows) for reason in reasons))
-        assert faults(rows) == {("DroppingRecords", "behind"), ("DroppingRecords", query)}
+        # Until a job has committed past the gap, its consumer group shows the same loss.
+        expected = {("DroppingRecords", "behind"), ("DroppingRecords", query)}
+        wait_for_rows(ottla, lambda rows: faults(rows) == expected and all(part in text_of(rows) for part in reasons))
 
         def warnings() -> list[str]:
             (shown,) = ask(f"{sql}/ksql", {"ksql": "SHOW QUERIES;"})[0]["queries"]
