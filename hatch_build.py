@@ -10,6 +10,7 @@ the checkout in pure Python.
 from __future__ import annotations
 
 import argparse
+import ast
 import os
 import re
 import runpy
@@ -70,6 +71,8 @@ DIRECTIVES = {
     # Plain C methods, which are called faster than Cython's own function objects, and are less code to compile.
     "binding": False,
 }
+CYTHON_GRAMMAR = (3, 11)
+"""Cython cannot parse type parameters, and silently takes `except A, B` for `except A as B`."""
 GENERIC_BASE = re.compile(r"^(class \w+)\(Generic\[\w+\]\):", re.MULTILINE)
 SUFFIX = sysconfig.get_config_var("EXT_SUFFIX")
 
@@ -164,6 +167,11 @@ def _translate(name: str, root: Path, directory: Path) -> Path:
         raise CannotCompile(f"no Cython ({error})") from error
     source = _sources_of(root / "src" / "ottla", name)[0]
     text = source.read_text(encoding="utf-8")
+    if source.suffix == ".py":
+        try:
+            ast.parse(text, source.name, feature_version=CYTHON_GRAMMAR)
+        except SyntaxError as error:
+            raise CannotCompile(f"Cython needs older syntax: {error}") from error
     if GENERIC_BASE.search(text):
         # An extension type cannot derive from `Generic`, which only type checkers need.
         source = directory / source.name

@@ -35,7 +35,7 @@ BYTE_RATE = 1_000_000
 BACKLOG_RECORDS = 40_000
 WARM_UP_SECONDS = 15
 
-Usage = Generator[float, None, None]
+Usage = Generator[float]
 """A client that yields what it has used since the previous step."""
 
 

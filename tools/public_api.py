@@ -200,7 +200,7 @@ def _resolve(name: str) -> Any:
     """Return the module or object of a dotted name, or None if this version does not have it."""
     try:
         return pkgutil.resolve_name(name)
-    except (ImportError, AttributeError):
+    except ImportError, AttributeError:
         return None
 
 

@@ -399,7 +399,7 @@ def select_since(tree: Tree, root: Path, base: str) -> Selection:
         commit = _git(root, "merge-base", "--end-of-options", base, "HEAD").strip()
         listed = _git(root, "diff", "--name-only", "--no-renames", "-z", commit)
         listed += _git(root, "ls-files", "--others", "--exclude-standard", "-z")
-    except (OSError, subprocess.CalledProcessError):
+    except OSError, subprocess.CalledProcessError:
         return tree.select_everything(f"{base}: Git finds no commit that it has in common with HEAD")
     changed = set(listed.split("\0")) - {""}
     reasons = [f"files changed since {base} ({commit[:8]}): {len(changed)}"]
@@ -424,7 +424,7 @@ def _project_only_gained_extras(root: Path, commit: str) -> bool:
     try:
         before = _git(root, "show", f"{commit}:{PROJECT}")
         return only_adds_to_extras(before, (root / PROJECT).read_text(encoding="utf-8"))
-    except (OSError, subprocess.CalledProcessError, tomllib.TOMLDecodeError):
+    except OSError, subprocess.CalledProcessError, tomllib.TOMLDecodeError:
         return False
 
 

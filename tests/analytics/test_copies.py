@@ -92,7 +92,7 @@ def test_iteration_has_the_values_of_fetchall(db) -> None:
         query = f"SELECT {expression} FROM test_all_types()"
         try:
             expected = db.sql(query).fetchall()
-        except (duckdb.Error, AnalyticsError):
+        except duckdb.Error, AnalyticsError:
             continue
         assert repr(list(db.sql(query))) == repr(expected), expression
 

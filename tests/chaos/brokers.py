@@ -102,7 +102,7 @@ class Brokers:
                     if owner is None:
                         return access, ANY_EPOCH
                     found, leader_epoch = _ask(connection, owner)
-            except (OSError, ProtocolFailure):
+            except OSError, ProtocolFailure:
                 continue
             # Like real clients, ignore metadata that are older than what is known.
             if found in self._accesses and leader_epoch >= self._epochs.get(owner, ANY_EPOCH):

@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Hashable, Iterator, Mapping, Sequence
-from typing import TypeVar
 
-N = TypeVar("N", bound=Hashable)
-Graph = Mapping[N, Sequence[N]]
+type Graph[N: Hashable] = Mapping[N, Sequence[N]]
 
 
-def components(graph: Graph[N]) -> Iterator[list[N]]:
+def components[N: Hashable](graph: Graph[N]) -> Iterator[list[N]]:
     """The components of more than one node (Tarjan, without recursion: histories are long)."""
     order: dict[N, int] = {}
     low: dict[N, int] = {}
@@ -47,7 +45,7 @@ def components(graph: Graph[N]) -> Iterator[list[N]]:
                         yield component
 
 
-def short_cycle(graph: Graph[N], component: Sequence[N]) -> list[N]:
+def short_cycle[N: Hashable](graph: Graph[N], component: Sequence[N]) -> list[N]:
     """A shortest cycle through the first node of a component."""
     members, start = set(component), component[0]
     came_from: dict[N, N] = {}

@@ -65,9 +65,7 @@ class _Topics(MemoryTopics):
     def records(self, topic: str) -> list[StoredRecord]:
         return [record for record in super().records(topic) if record.key not in self.removed]
 
-    def read(
-        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
-    ) -> Generator[list[StoredRecord], None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[list[StoredRecord]]:
         for batch in super().read(topic, starts, ends):
             yield [record for record in batch if record.key not in self.removed]
 

@@ -22,7 +22,7 @@ import sys
 import threading
 from collections.abc import Coroutine
 from time import monotonic, time_ns
-from typing import Any, TypeVar
+from typing import Any
 
 TURN_SECONDS = 0.000_05
 """The most that a turn with work adds to the clock. Without it, a task that never waits would stop all timers."""
@@ -32,11 +32,10 @@ JUMP_SECONDS = 0.05
 """The longest jump of a fast clock. A packet that the kernel delivers late must not let a long timeout expire."""
 _POLL_SECONDS = 0.001
 
-T = TypeVar("T")
 _Events = list[tuple[selectors.SelectorKey, int]]
 
 
-def run(main: Coroutine[Any, Any, T]) -> T:
+def run[T](main: Coroutine[Any, Any, T]) -> T:
     """Run a coroutine on an `IdleTimeLoop`. For tests outside `tests/unit`."""
     with asyncio.Runner(loop_factory=IdleTimeLoop) as runner:
         return runner.run(main)

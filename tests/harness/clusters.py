@@ -209,7 +209,7 @@ class ApacheNode(_Node):
         try:
             with self.connect(timeout=2.0) as connection:
                 return bool(connection.api_versions())
-        except (OSError, ProtocolFailure):
+        except OSError, ProtocolFailure:
             return False
 
     def _server_properties(self, meta: Mapping[str, str]) -> str:

@@ -15,12 +15,11 @@ import struct
 import threading
 from collections.abc import Coroutine
 from concurrent.futures import Future
-from typing import Any, Literal, Self, TypeVar
+from typing import Any, Literal, Self
 from weakref import WeakSet
 
 from msgspec import Struct
 
-T = TypeVar("T")
 Direction = Literal["requests", "answers"]
 
 PIECE_BYTES = 2048
@@ -168,7 +167,7 @@ class Proxy:
         self._loop.run_forever()
         self._loop.close()
 
-    def _call(self, doing: Coroutine[Any, Any, T]) -> T:
+    def _call[T](self, doing: Coroutine[Any, Any, T]) -> T:
         future: Future[T] = asyncio.run_coroutine_threadsafe(doing, self._loop)
         return future.result(CALL_SECONDS)
 
@@ -354,7 +353,7 @@ class Proxy:
             async with asyncio.timeout(CALL_SECONDS / 2):
                 size = struct.unpack(">i", await reader.readexactly(4))[0]
                 held.answer = await reader.readexactly(size)
-        except (OSError, asyncio.IncompleteReadError):
+        except OSError, asyncio.IncompleteReadError:
             held.answer = None
         finally:
             if held in self.held:

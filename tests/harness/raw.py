@@ -12,11 +12,9 @@ import struct
 import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
-from typing import Self, TypeVar
+from typing import Self
 
 import crc32c
-
-T = TypeVar("T")
 
 PRODUCE, FETCH, LIST_OFFSETS, METADATA, API_VERSIONS, CREATE_TOPICS, INIT_PRODUCER_ID = 0, 1, 2, 3, 18, 19, 22
 
@@ -190,7 +188,7 @@ class RawConnection:
         return parse_fetch(self.request(FETCH, FETCH_VERSION, body), offset)
 
 
-def retry(ask: Callable[[], T], *, seconds: float = 30.0) -> T:
+def retry[T](ask: Callable[[], T], *, seconds: float = 30.0) -> T:
     """Call `ask` until it succeeds or fails with an error that a client must not retry."""
     deadline = time.monotonic() + seconds
     while True:

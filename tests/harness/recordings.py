@@ -25,12 +25,11 @@ import reprlib
 from collections.abc import Callable, Iterable, Iterator
 from enum import Enum, auto
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any
 
 import msgspec
 import pytest
 
-Answer = TypeVar("Answer")
 Answers = dict[str, Any]
 """The answers of one test in their stored form, by the digest of their question."""
 
@@ -59,7 +58,7 @@ class Recording:
         self._module = module
         self.asked: Answers = {}
 
-    def answer(self, program: str, question: object, ask: Callable[[], Answer]) -> Answer:
+    def answer[Answer](self, program: str, question: object, ask: Callable[[], Answer]) -> Answer:
         """Return what `ask` returns, or returned when it was recorded. `program` is a `fingerprint`.
 
         `question` and the answer must be the same in every run: without ports, paths, times and random ids. An answer

@@ -100,7 +100,7 @@ def s3_server() -> Iterator[S3Server]:
             assert process.poll() is None, (directory / "log").read_text()[-2000:]
             try:
                 server.store().put("ready", b"x" * 4096)  # The first write creates the bucket.
-            except (exceptions.BaseError, OSError):
+            except exceptions.BaseError, OSError:
                 return False
             return True
 

@@ -8,19 +8,18 @@ import random
 from collections import Counter
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from ottla.client import Admin, Consumer, ConsumerRecord, Producer, murmur2
 from ottla.runtime import loop
 from ottla.streams import App
 from ottla.streams.worker import Worker
 
-T = TypeVar("T")
 SECONDS = 90
 WORDS = [f"word{number}" for number in range(300)]
 
 
-def run(main: Awaitable[T], seconds: float = SECONDS) -> T:
+def run[T](main: Awaitable[T], seconds: float = SECONDS) -> T:
     async def limited() -> T:
         return await asyncio.wait_for(main, seconds)
 

@@ -112,7 +112,7 @@ class TransactionalProducer:
                 if self._connection is None:
                     self._connection = self._connect()
                 return wire.call(self._connection, request, version)
-            except (OSError, ProtocolFailure):
+            except OSError, ProtocolFailure:
                 self.close()
                 if time.monotonic() > deadline:
                     raise

@@ -90,7 +90,7 @@ class Twin:
         except TimeoutError:
             self.close()
             return "silent"
-        except (ProtocolFailure, OSError):
+        except ProtocolFailure, OSError:
             self.close()
             return "closed"
         return in_order(answer) if unordered else answer

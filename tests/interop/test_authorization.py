@@ -106,7 +106,7 @@ class Side:
             self._connections[user, listener] = self.secured.login(user, listener)
         try:
             return call(self._connections[user, listener], build(key, fields), version)
-        except (ProtocolFailure, ConnectionError):
+        except ProtocolFailure, ConnectionError:
             self._connections.pop((user, listener)).close()
             return CLOSED
 

@@ -42,7 +42,7 @@ def ask(instances: list[Service], path: str, body: Any, start: int) -> Any:
     for number in range(start, start + 1000):
         try:
             status, answer = instances[number % len(instances)].ask(path, body)
-        except (OSError, HTTPException):
+        except OSError, HTTPException:
             continue
         if status < 500:
             assert status == 200, answer

@@ -309,7 +309,7 @@ def outcome_of(reader: Reader, given: Given) -> object:
         item = asyncio.run(reader(given))
     except ShownAsBytes:
         return ShownAsBytes
-    except (AssertionError, TypeError, AttributeError, KeyError):
+    except AssertionError, TypeError, AttributeError, KeyError:
         raise
     except Exception as error:
         if is_retriable(error):

@@ -188,7 +188,7 @@ class Traffic:
             was_down = self.is_server_down
             try:
                 self.pulled.append(self._server.rows(f"SELECT * FROM {self._name}_c;"))
-            except (OSError, HTTPException, Refused):
+            except OSError, HTTPException, Refused:
                 if not (was_down or self.is_server_down):
                     raise
 

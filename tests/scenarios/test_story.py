@@ -92,7 +92,7 @@ class Platform:
                     answers.append(answer.read().decode())
             except HTTPError as error:
                 raise AssertionError((path, error.read().decode())) from None
-            except (URLError, OSError):
+            except URLError, OSError:
                 return False
             return True
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from harness.raw import build_batch
 from ottla.wire.errors import ErrorCode
@@ -18,8 +18,6 @@ from simulation.network import SocketModule
 from simulation.run import CLIENT_HOST
 from simulation.world import Process
 
-ResultT = TypeVar("ResultT")
-
 SECONDS_MAX = 300
 
 
@@ -30,7 +28,7 @@ class Requests:
         self._cluster = cluster
         self.process = Process(cluster.world, "client", CLIENT_HOST)
 
-    def run(self, main: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
+    def run[ResultT](self, main: Callable[[], Coroutine[Any, Any, ResultT]]) -> ResultT:
         """Run a coroutine in the client's process, and return its result."""
         task: Any = self.process.start(main)  # type: ignore[arg-type]
         assert self._cluster.world.run(SECONDS_MAX, task.done)

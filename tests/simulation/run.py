@@ -213,7 +213,7 @@ class _Run:
                     parse_create_topic(await wire.request(CREATE_TOPICS, 2, body))
                     wire.close()
                     break
-                except (Lost, ProtocolFailure):
+                except Lost, ProtocolFailure:
                     await asyncio.sleep(0.5)
             done.append(True)
 

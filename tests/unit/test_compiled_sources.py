@@ -7,6 +7,8 @@ import subprocess
 import sys
 from pathlib import Path
 
+import pytest
+
 import ottla
 
 RECORD = "from ottla import _compiled_sources as s; s.record_compiled(s.checksums_of(['turn.py', 'turn.pxd']))"
@@ -56,3 +58,13 @@ def test_a_source_that_is_saved_during_its_compilation_is_compiled_again(tmp_pat
     compile_in_place = runpy.run_path(str(Path(__file__).parents[2] / "hatch_build.py"))["compile_in_place"]
     compile_in_place.__globals__.update(MODULES={"turn": {}}, compile_modules=compile_and_edit)
     assert [compile_in_place(tmp_path) for _ in range(3)] == [["turn"], ["turn"], []]
+
+
+def test_syntax_that_cython_would_misread_is_refused(tmp_path: Path) -> None:
+    pytest.importorskip("Cython")
+    source = tmp_path / "src/ottla/runtime/turn.py"
+    source.parent.mkdir(parents=True)
+    source.write_text("try:\n    pass\nexcept KeyError, ValueError:\n    pass\n")
+    build = runpy.run_path(str(Path(__file__).parents[2] / "hatch_build.py"))
+    with pytest.raises(build["CannotCompile"], match=r"older syntax.*turn\.py, line 3"):
+        build["compile_modules"](["runtime/turn"], tmp_path, tmp_path)

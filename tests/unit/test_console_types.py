@@ -2,16 +2,17 @@
 
 import runpy
 from pathlib import Path
-from typing import Any, Generic, Literal, TypeVar
+from typing import Any, Literal
 
 import pytest
 from msgspec import Struct, defstruct, field
 
 generated = runpy.run_path(str(Path(__file__).resolve().parents[2] / "tools/generate_console_types.py"))["generated"]
-Item = TypeVar("Item")
 
 
-class Batch(Struct, Generic[Item]):
+class Batch[Item](
+    Struct,
+):
     items: list[Item]
 
 

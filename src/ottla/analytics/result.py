@@ -6,7 +6,7 @@ from copy import copy
 from functools import partial
 from itertools import accumulate, chain, islice
 from traceback import format_exception_only
-from typing import TYPE_CHECKING, Any, Final, Self, TypeVar, Unpack, get_args
+from typing import TYPE_CHECKING, Any, Final, Self, Unpack, get_args
 
 import duckdb
 import pyarrow as pa
@@ -30,7 +30,6 @@ if TYPE_CHECKING:
     import pandas
     import polars
 
-T = TypeVar("T")
 Row = tuple[Any, ...]
 
 _BATCH_BYTES: Final = 16 * 1024 * 1024
@@ -201,7 +200,7 @@ class Result:
     def _bind_doubles(self) -> list[Column] | None:
         return self._session.precision.columns_with_doubles(self._statement, self._statement.sql)
 
-    def _stream(self, open_parts: Callable[[], Iterator[T]], *, complete: bool | None) -> "_Stream[T]":
+    def _stream[T](self, open_parts: Callable[[], Iterator[T]], *, complete: bool | None) -> "_Stream[T]":
         """Begin a stream. If unread records may still widen its columns, first run the statement to its end."""
         stream = _Stream(self._session, self._statement, open_parts)
         late = [table for topic, table in self._statement.tables.items() if topic in self._session.late_topics]
@@ -301,7 +300,7 @@ class Result:
         return output
 
 
-class _Stream(Iterator[T]):
+class _Stream[T](Iterator[T]):
     """The parts of a run's result. Unlike a generator it raises again after an error, instead of seeming complete.
 
     It begins with two parts, so that a short result is finished and verified before any of it is returned.

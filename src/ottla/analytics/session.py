@@ -11,7 +11,6 @@ from collections.abc import Callable
 from contextlib import ExitStack, suppress
 from shutil import rmtree
 from tempfile import mkdtemp
-from typing import TypeVar
 
 import duckdb
 from msgspec.structs import replace
@@ -32,8 +31,6 @@ from ottla.analytics.settings import ClientSettings, TableSettings
 from ottla.analytics.statement import Statement
 from ottla.analytics.statement_thread import StatementThread
 from ottla.analytics.user_tables import UserTables
-
-T = TypeVar("T")
 
 
 class Session:
@@ -71,7 +68,7 @@ class Session:
         # DuckDB's threads must not call into Python while the interpreter shuts down.
         atexit.register(self.close)
 
-    def run(self, statement: Statement, action: Callable[[], T], *, keep_open: bool = False) -> T:
+    def run[T](self, statement: Statement, action: Callable[[], T], *, keep_open: bool = False) -> T:
         """End the current run, and begin one with ``action``. Repeat it if the statement's tables have to change."""
 
         def attempts() -> T:
@@ -96,7 +93,7 @@ class Session:
 
         return self._exclusively(attempts)
 
-    def resume(self, run_number: int, action: Callable[[], T]) -> T:
+    def resume[T](self, run_number: int, action: Callable[[], T]) -> T:
         """Continue a run that was kept open. It cannot be repeated, because the caller has some of its rows."""
 
         def check_open() -> None:
@@ -230,7 +227,7 @@ class Session:
             return self.catalog.explain(error if message == str(error) else type(error)(message))
         return error
 
-    def _exclusively(self, action: Callable[[], T]) -> T:
+    def _exclusively[T](self, action: Callable[[], T]) -> T:
         self.cluster.portal.check_caller()
 
         def locked() -> T:

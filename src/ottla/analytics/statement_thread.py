@@ -4,15 +4,13 @@ import threading
 from collections.abc import Callable
 from concurrent.futures import Future, wait
 from contextlib import AbstractContextManager, nullcontext
-from typing import Any, TypeVar
+from typing import Any
 
 import duckdb
 
 from ottla.analytics.errors import AnalyticsError
 from ottla.analytics.scans.execution import CANCEL_CHECK_SECONDS
 from ottla.analytics.watchdog import GracePeriod, MemoryCeiling
-
-T = TypeVar("T")
 
 
 class StatementThread:
@@ -33,7 +31,7 @@ class StatementThread:
         """Whether a statement is still running although ``run`` has raised."""
         return self._abandoned is not None and not self._abandoned.done()
 
-    def run(self, action: Callable[[], T]) -> T:
+    def run[T](self, action: Callable[[], T]) -> T:
         """Run an action in a new thread, and wait for it."""
         if self.is_abandoned:
             raise AnalyticsError("an interrupted statement is still running in DuckDB: open another connection")
@@ -77,7 +75,7 @@ class StatementThread:
         """Exempt the memory that a block takes from the ceiling."""
         return nullcontext() if self.ceiling is None else self.ceiling.suspended()
 
-    def _wait(self, future: Future[T]) -> str | None:
+    def _wait[T](self, future: Future[T]) -> str | None:
         """Wait for the end of the action or of its grace period. Return a message if the memory is exceeded first."""
         while True:
             # With a timeout, because a signal may be delivered to another thread.

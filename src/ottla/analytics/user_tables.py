@@ -149,7 +149,7 @@ class UserTables:
                 self._change_type(table, column, fraction.with_doubles, fraction.exact)
             except duckdb.InterruptException:
                 return  # The next call continues.
-            except (duckdb.CatalogException, duckdb.OutOfMemoryException):
+            except duckdb.CatalogException, duckdb.OutOfMemoryException:
                 pass  # The table is gone, or keeps the doubles, which have the same values.
             self._converted.pop()
 

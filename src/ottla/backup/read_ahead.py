@@ -3,17 +3,14 @@
 import asyncio
 from collections import deque
 from collections.abc import AsyncGenerator, Callable, Coroutine, Iterable
-from typing import Any, TypeVar
+from typing import Any
 
 from ottla.runtime.supervisor import Supervisor
 
-ItemT = TypeVar("ItemT")
-ResultT = TypeVar("ResultT")
 
-
-async def read_ahead(
+async def read_ahead[ItemT, ResultT](
     items: Iterable[ItemT], read: Callable[[ItemT], Coroutine[Any, Any, ResultT]], in_flight: int
-) -> AsyncGenerator[tuple[ItemT, ResultT], None]:
+) -> AsyncGenerator[tuple[ItemT, ResultT]]:
     """Yield each item with its result. An error is raised in its turn. Closing cancels the outstanding reads."""
     supervisor = Supervisor(log_failure=False)
     pending: deque[tuple[ItemT, asyncio.Task[ResultT]]] = deque()

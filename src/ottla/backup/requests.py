@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.backup.errors import BackupError, DamageError, UnavailableError
 from ottla.runtime.backoff import Backoff
@@ -16,8 +16,6 @@ from ottla.runtime.object_store import (
 
 ATTEMPTS: Final = 8
 """How often each request is tried, in addition to the retries of the bucket's client."""
-
-T = TypeVar("T")
 
 
 class Requests:
@@ -75,7 +73,7 @@ class Requests:
         await self._bucket.put_async(name, data)
         return True
 
-    async def _retry(self, request: Callable[[], Awaitable[T]], *, expected: type[Exception] | None = None) -> T:
+    async def _retry[T](self, request: Callable[[], Awaitable[T]], *, expected: type[Exception] | None = None) -> T:
         backoff = Backoff(0.05, 2.0)
         attempts = 0
         while True:

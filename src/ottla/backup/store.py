@@ -33,7 +33,7 @@ from ottla.backup.layout import (
 from ottla.backup.read_ahead import read_ahead
 from ottla.backup.requests import Requests
 from ottla.records.crc import crc32c
-from ottla.records.documents import DocumentT, decode_document, encode_document
+from ottla.records.documents import decode_document, encode_document
 from ottla.runtime.buckets.bucket import AsyncBucket
 from ottla.runtime.buckets.urls import open_bucket
 
@@ -114,7 +114,7 @@ class BackupStore:
         """Return the batches of a slice. Raises ``DamageError``."""
         return self.checked(log_slice, await self.read_range([log_slice]), log_slice.position)
 
-    async def read_slices(self, slices: Iterable[Slice]) -> AsyncGenerator[tuple[Slice, memoryview], None]:
+    async def read_slices(self, slices: Iterable[Slice]) -> AsyncGenerator[tuple[Slice, memoryview]]:
         """Yield each slice with its batches, in the given order. Raises ``DamageError``. Use it with ``aclosing``."""
         async with aclosing(read_ahead(neighbours(slices), self.read_range, READS_IN_FLIGHT)) as ranges:
             async for adjacent, data in ranges:
@@ -309,7 +309,7 @@ class BackupStore:
         key = self._keys.data_key
         return encode_document(Encrypted(version=2, key_id=key.key_id, ciphertext=key.encrypt(name, data)))
 
-    async def _read_document(self, name: str, kind: type[DocumentT]) -> DocumentT:
+    async def _read_document[DocumentT: Struct](self, name: str, kind: type[DocumentT]) -> DocumentT:
         data = await self._requests.get(name)
         try:
             header = self._header(name, data)

@@ -40,7 +40,7 @@ def _remembered(kind: Kind, connection: Connection) -> list[str]:
     try:
         if time.time() - path.stat().st_mtime < CACHE_SECONDS:
             return msgspec.json.decode(path.read_bytes(), type=list[str])
-    except (OSError, msgspec.MsgspecError):
+    except OSError, msgspec.MsgspecError:
         pass
     live: list[str] = run_client(_ask(kind, connection))
     try:

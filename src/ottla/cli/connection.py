@@ -8,7 +8,7 @@ the other sources name other brokers.
 
 import os
 from collections.abc import Awaitable, Callable, Coroutine, Mapping, Sequence
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import click
 from msgspec import Struct
@@ -26,7 +26,6 @@ OF_CONSUMER_GROUPS: Final = (
     *("session.timeout.ms", "heartbeat.interval.ms"),
 )
 """Common in profiles, and refused by a share consumer. ``isolation.level`` stays an error."""
-T = TypeVar("T")
 
 Kind = Literal["producer", "consumer", "share consumer", "admin"]
 
@@ -70,7 +69,7 @@ class Connection(Struct, frozen=True, kw_only=True):
 
         return Admin(**self._options("admin"))
 
-    async def with_admin(self, act: "Callable[[Admin], Awaitable[T]]") -> T:
+    async def with_admin[T](self, act: "Callable[[Admin], Awaitable[T]]") -> T:
         async with self.admin() as admin:
             return await act(admin)
 
@@ -243,7 +242,7 @@ def key_values(_ctx: click.Context | None, _parameter: click.Parameter | None, v
     return pairs
 
 
-def run_client(main: Coroutine[Any, Any, T]) -> T:
+def run_client[T](main: Coroutine[Any, Any, T]) -> T:
     """Run the coroutine of a command on a new event loop and return its result."""
     from ottla.runtime import loop
 

@@ -118,7 +118,7 @@ def run(arguments: list[str]) -> int:
         return error.exit_code
     except click.ClickException as error:
         return _show(error, arguments)
-    except (KeyboardInterrupt, click.Abort):
+    except KeyboardInterrupt, click.Abort:
         sys.stderr.write("interrupted\n")
         return 128 + signal.SIGINT
     except BrokenPipeError:

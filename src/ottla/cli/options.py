@@ -4,7 +4,7 @@ import functools
 import re
 import sys
 from collections.abc import Callable, Sequence
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 import click
 from msgspec import Struct
@@ -15,7 +15,6 @@ from ottla.cli.output.printing import FORMATS, say
 if TYPE_CHECKING:
     from click.shell_completion import CompletionItem
 
-CommandT = TypeVar("CommandT", bound=Callable[..., Any])
 
 HELP_NAMES: Final = {"help_option_names": ["-h", "--help"], "max_content_width": 100}
 DECODINGS: Final = ("auto", "text", "hex", "integer", "float", "msgpack", "protobuf")
@@ -24,17 +23,17 @@ EARLIEST_MS: Final = 10**11
 """A time in 1973. A lower number is a year, a date or epoch seconds."""
 
 
-def connection_options(command: CommandT) -> CommandT:
+def connection_options[CommandT: Callable[..., Any]](command: CommandT) -> CommandT:
     """``-b``, ``--profile``, ``-X`` and ``--command-config``: the parameter ``connection`` of the command."""
     return _connected(command, _CONNECTION)
 
 
-def settings_options(command: CommandT) -> CommandT:
+def settings_options[CommandT: Callable[..., Any]](command: CommandT) -> CommandT:
     """As ``connection_options`` without ``-b``, for a command that talks to no broker."""
     return _connected(command, _CONNECTION[1:])
 
 
-def _connected(command: CommandT, options: Sequence[Callable[[Any], Any]]) -> CommandT:
+def _connected[CommandT: Callable[..., Any]](command: CommandT, options: Sequence[Callable[[Any], Any]]) -> CommandT:
     @functools.wraps(command)
     def connected(*args: Any, **kwargs: Any) -> Any:
         given = {name: kwargs.pop(name, None) for name in ("bootstrap", "profile", "settings", "command_config")}
@@ -68,7 +67,9 @@ _CONNECTION: Final = (
 )
 
 
-def output_option(shape: Any, *, formats: Sequence[str] = FORMATS) -> Callable[[CommandT], CommandT]:
+def output_option[CommandT: Callable[..., Any]](
+    shape: Any, *, formats: Sequence[str] = FORMATS
+) -> Callable[[CommandT], CommandT]:
     """``-o/--output``: the parameter ``output``; ``-o help`` prints ``shape`` and ends the command.
 
     For a type that is slow to import, ``shape`` is a function that returns it.
@@ -102,7 +103,7 @@ def output_option(shape: Any, *, formats: Sequence[str] = FORMATS) -> Callable[[
     return decorate
 
 
-def states_option(states: Sequence[str]) -> Callable[[CommandT], CommandT]:
+def states_option[CommandT: Callable[..., Any]](states: Sequence[str]) -> Callable[[CommandT], CommandT]:
     """``-s/--state``: the parameter ``states``, a selection of ``states``."""
     return click.option(
         "-s",

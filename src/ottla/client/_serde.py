@@ -1,38 +1,22 @@
 """What a client takes for keys and values: functions, or objects with both directions."""
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, Any, Protocol
-
-if TYPE_CHECKING:
-    # Defaults of type parameters: `typing` has them from Python 3.13 on, and only type checkers need them.
-    from typing_extensions import TypeVar
-
-    KeyT = TypeVar("KeyT", default=bytes)
-    ValueT = TypeVar("ValueT", default=bytes)
-    EventT = TypeVar("EventT", default=Any)
-    MadeT = TypeVar("MadeT", default=Any)
-    MadeT_co = TypeVar("MadeT_co", default=Any, covariant=True)
-else:
-    from typing import TypeVar
-
-    KeyT, ValueT, MadeT = TypeVar("KeyT"), TypeVar("ValueT"), TypeVar("MadeT")
-    EventT = TypeVar("EventT")
-    MadeT_co = TypeVar("MadeT_co", covariant=True)
+from typing import Any, Protocol
 
 
-class Serde(Protocol[MadeT_co]):
+class Serde[MadeT = Any](Protocol):
     """Makes bytes of values, and values of bytes; null reaches neither. Those of ``ottla.formats`` are of this kind."""
 
     @property
     def serialize(self) -> Callable[[Any], bytes]: ...
     @property
-    def deserialize(self) -> Callable[[bytes], MadeT_co]: ...
+    def deserialize(self) -> Callable[[bytes], MadeT]: ...
 
 
 Serialize = Callable[[Any], bytes | None]
 Deserialize = Callable[[bytes], Any]
 Serializer = Serialize | Serde[Any]
-Deserializer = Callable[[bytes], MadeT] | Serde[MadeT]
+type Deserializer[MadeT = Any] = Callable[[bytes], MadeT] | Serde[MadeT]
 """Makes an object from bytes. It is not called for null, which becomes ``None``."""
 
 

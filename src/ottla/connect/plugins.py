@@ -6,7 +6,7 @@ A package declares a plugin as an entry point whose name is the class name. Noth
 from collections.abc import Iterator, Mapping
 from functools import cached_property
 from importlib import import_module
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 
@@ -14,13 +14,11 @@ from ottla import __version__
 from ottla.services.served_versions import APACHE_KAFKA, DEBEZIUM, served_version
 from ottla.settings.setting import Setting
 
-T = TypeVar("T")
-
 _ORIGINALS: Final = {"org.apache.kafka.": APACHE_KAFKA, "io.debezium.": DEBEZIUM}
 """The release that the built-in plugins of a Java package follow. The others follow no particular one."""
 
 
-class Plugin(Struct, Generic[T], frozen=True):
+class Plugin[T](Struct, frozen=True):
     """A class that configurations can name."""
 
     class_name: str
@@ -46,7 +44,7 @@ class Plugin(Struct, Generic[T], frozen=True):
         return loaded
 
 
-class Plugins(Generic[T]):
+class Plugins[T]:
     """All plugins of one kind."""
 
     def __init__(self, kind: str, builtin: Mapping[str, str], aliases: Mapping[str, str] | None = None) -> None:

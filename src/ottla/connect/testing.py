@@ -121,9 +121,7 @@ class MemoryTopics:
     def keep_tombstones(self, topic: str, retention_ms: int) -> None:
         """These topics are never compacted."""
 
-    def read(
-        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
-    ) -> Generator[list[StoredRecord], None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[list[StoredRecord]]:
         records = [
             record
             for record in self._records.get(topic, ())
@@ -289,7 +287,7 @@ class _GivenRecords:
         del topic
         return None
 
-    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch, None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch]:
         records = [
             log[offset]
             for number, log in self._logs.get(topic, {}).items()

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from functools import cached_property, partial
-from typing import TYPE_CHECKING, Any, Final, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 from ottla.client import Admin, Consumer, Producer, parse_bootstrap
 from ottla.console.masked_connect import MaskedConnect
@@ -25,7 +25,6 @@ from ottla.settings.values import parse_list
 if TYPE_CHECKING:
     from ottla.formats.display.registered import RegisteredValues
 
-T = TypeVar("T")
 
 REGISTRY_DEFAULTS: Final = {"max.retries": 0}
 """A page shows bytes rather than wait, and asks again later."""
@@ -131,12 +130,12 @@ class Backends:
                 self._producer = producer
             return self._producer
 
-    async def in_thread(self, call: Callable[[], T]) -> T:
+    async def in_thread[T](self, call: Callable[[], T]) -> T:
         """Run a blocking call, such as a request to the schema registry."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, call)
 
 
-def _configured(client: T | None, setting: str) -> T:
+def _configured[T](client: T | None, setting: str) -> T:
     if client is None:
         raise HttpError(404, f"this service is not configured: start the console with {setting}")
     return client

@@ -100,6 +100,6 @@ class RestClient:
         status = response.status if response.status >= 400 else 502
         try:
             return HttpError(status, str(msgspec.json.decode(response.body)["message"]))
-        except (msgspec.DecodeError, KeyError, TypeError):
+        except msgspec.DecodeError, KeyError, TypeError:
             excerpt = response.body[:EXCERPT_BYTES].decode(errors="replace")
             return HttpError(status, f"{self._name} responded with {response.status_text} {excerpt}".rstrip())

@@ -30,7 +30,7 @@ from ottla.sql.scripts.requests import ASSERT_SECONDS, DELIMITED, WITH_TOMBSTONE
 from ottla.sql.scripts.session import Session, Step
 from ottla.sql.scripts.text import Script, Statement
 
-Messages = AsyncGenerator[Any, None]
+Messages = AsyncGenerator[Any]
 
 _WITHOUT_RELATIONS: Final = (
     "Streams and tables cannot be listed, so it is not known which names are topics. "

@@ -5,14 +5,13 @@ Nothing in a record tells which form it has, so that is a setting.
 """
 
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.formats.contracts.enforcement import CompileReader
 from ottla.formats.registry_client import RegisteredSchema
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
-T = TypeVar("T")
 _LENGTH_BYTES_MAX: Final = 5
 
 
@@ -44,7 +43,7 @@ def without_length(payload: bytes) -> bytes | None:
     return None
 
 
-def with_bytes_form(compile_reader: CompileReader[T], *, length_prefixed: bool, setting: str) -> CompileReader[T]:
+def with_bytes_form[T](compile_reader: CompileReader[T], *, length_prefixed: bool, setting: str) -> CompileReader[T]:
     """Return the argument of ``SchemaReaders`` that drops the length from the values that have one, or else warns of
     the first such value. ``setting`` is how the user sets ``length_prefixed``."""
     has_warned = False

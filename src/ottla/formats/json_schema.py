@@ -225,7 +225,7 @@ class JsonResolver:
             key = unquote(part).replace("~1", "/").replace("~0", "~")
             try:
                 target = target[int(key)] if isinstance(target, list) else target[key]
-            except (KeyError, IndexError, ValueError, TypeError):
+            except KeyError, IndexError, ValueError, TypeError:
                 raise JsonSchemaError(f"$ref {reference!r} cannot be resolved") from None
         return target
 

@@ -4,7 +4,7 @@ Blocking, because serialisers are: the first value of each schema waits for the 
 """
 
 from collections.abc import Iterator, Mapping, Sequence
-from typing import Any, Final, Self, TypeVar
+from typing import Any, Final, Self
 from urllib.parse import quote
 from uuid import UUID
 
@@ -35,7 +35,6 @@ SCHEMAS_MAX: Final = 10_000
 """How many schemas are kept in memory by id or GUID."""
 SchemaKey = tuple[int | UUID, str | None]
 """An id or a GUID, and the subject in whose context it is resolved."""
-T = TypeVar("T")
 
 
 class Reference(Struct, frozen=True):
@@ -277,7 +276,7 @@ class RegistryClient:
                 stack.append((reference.name, response.text, _references(response, reference.subject)))
         return texts
 
-    def _call(self, shape: type[T], method: str, path: str, body: Any = None) -> T:
+    def _call[T](self, shape: type[T], method: str, path: str, body: Any = None) -> T:
         """Send a request about a subject. Whatever the registry misses then, no record's schema id is to blame."""
         try:
             return _converted(self.ask(method, path, body), shape, path)
@@ -309,7 +308,7 @@ def _references(response: _SchemaResponse, parent: str) -> Iterator[Reference]:
         yield Reference(reference.name, in_context_of(parent, reference.subject), reference.version)
 
 
-def _converted(answer: Any, shape: type[T], path: str) -> T:
+def _converted[T](answer: Any, shape: type[T], path: str) -> T:
     try:
         return msgspec.convert(answer, shape, strict=False)
     except msgspec.ValidationError as error:

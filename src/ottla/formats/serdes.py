@@ -13,7 +13,7 @@ from contextlib import suppress
 from functools import partial
 from numbers import Number
 from types import NoneType
-from typing import TYPE_CHECKING, Any, Final, Generic, get_args, get_origin
+from typing import Any, Final, get_args, get_origin
 from uuid import UUID
 
 import msgspec
@@ -28,17 +28,8 @@ from ottla.model.event_classes import EventClasses, is_event_class, members_of, 
 from ottla.model.models import is_model
 from ottla.model.round_trip import find_change
 
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
 
-    T = TypeVar("T", default=Any)
-else:
-    from typing import TypeVar
-
-    T = TypeVar("T")
-
-
-class Serde(Struct, Generic[T], frozen=True):
+class Serde[T = Any](Struct, frozen=True):
     """The serializer and deserializer of one type. Null stays ``None`` and reaches neither function.
 
     Producers and consumers take it as a serializer and as a deserializer.
@@ -56,9 +47,6 @@ class JsonSerde(Serde, frozen=True, kw_only=True):
     """JSON that is read as the type ``kind``."""
 
     kind: Any
-
-
-SerdeT = TypeVar("SerdeT", bound=Serde)
 
 
 def serde_of(kind: Any) -> Serde:
@@ -85,7 +73,7 @@ def serde_of(kind: Any) -> Serde:
     return JsonSerde(name, _checked(_encode_json, decode, checked) if checked else _encode_json, decode, kind=kind)
 
 
-def unchecked(serde: SerdeT) -> SerdeT:
+def unchecked[SerdeT: Serde](serde: SerdeT) -> SerdeT:
     """Return a serde that writes the same bytes without reading them back, for a caller that knows or checks more."""
     if isinstance(serde, JsonSerde) and serde.serialize is not _encode_json:
         return replace(serde, serialize=_encode_json)

@@ -119,7 +119,7 @@ class SchemaTexts:
         subject = topic_subject(topic, part)
         try:
             name = locate(part, data, headers, partial(self._cache.get, subject=subject)).schema
-        except (ValueError, SchemaNeeded):
+        except ValueError, SchemaNeeded:
             return None
         schema = self._cache.find(name, subject)
         return None if schema is None else schema.type
@@ -131,14 +131,14 @@ class SchemaTexts:
             return None
         try:
             return self._readers(topic, part).read_record(part, data, headers)
-        except (SchemaNeeded, UnknownSchemaError):
+        except SchemaNeeded, UnknownSchemaError:
             return None
 
     def matches(self, topic: str, part: Part, data: bytes, headers: Headers = ()) -> bool:
         """Return True if the schema of a key or a value is here, and the bytes are exactly one value of it."""
         try:
             return self._checkers(topic, part).read_record(part, data, headers)
-        except (ValueError, SchemaNeeded):
+        except ValueError, SchemaNeeded:
             return False
 
     def _checkers_of(self, topic: str, part: Part) -> SchemaReaders[bool]:

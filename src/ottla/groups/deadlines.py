@@ -6,12 +6,9 @@ that time is reached. So a heartbeat that extends a session is O(1), independent
 
 from collections.abc import Hashable
 from heapq import heappop, heappush
-from typing import Generic, TypeVar
-
-KeyT = TypeVar("KeyT", bound=Hashable)
 
 
-class Deadlines(Generic[KeyT]):
+class Deadlines[KeyT: Hashable]:
     """One deadline per key, in wall-clock milliseconds. Equal deadlines are returned in the order they were set."""
 
     __slots__ = ("_due", "_heap", "_queued", "_sequence")

@@ -1,7 +1,7 @@
 """The interface that all kinds of groups share, and ``Step``, the state of a command while it is decided."""
 
 from collections.abc import Callable
-from typing import Protocol, TypeAlias
+from typing import Protocol
 
 from msgspec import Struct, field
 
@@ -9,7 +9,7 @@ from ottla.groups.commands import ConsumerHeartbeat
 from ottla.groups.records import GroupKind, ShardRecord
 from ottla.model import Decision, Reply, Uuid
 
-ShardDecision: TypeAlias = Decision[ShardRecord, object]
+type ShardDecision = Decision[ShardRecord, object]
 PartitionCheck = Callable[[str, Uuid, int], None]
 """Called with a topic, its id and a partition; raises ``KafkaError`` unless its offset may be committed."""
 

@@ -1,7 +1,7 @@
 """The rules that the heartbeats of consumer, share and streams groups have in common."""
 
 from collections.abc import Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ottla.groups.records import GroupKind
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -12,9 +12,6 @@ class _Member(Protocol):
     def member_id(self) -> str: ...
 
 
-MemberT = TypeVar("MemberT", bound=_Member)
-
-
 def check_not_blank(fields: Mapping[str, str | None]) -> None:
     """Raise INVALID_REQUEST for the first field that is set but blank. The keys are the names in the protocol."""
     for name, value in fields.items():
@@ -22,7 +19,7 @@ def check_not_blank(fields: Mapping[str, str | None]) -> None:
             raise KafkaError(ErrorCode.INVALID_REQUEST, f"{name} can't be empty.")
 
 
-def owner_of(existing: MemberT | None, instance_id: str, member_id: str) -> MemberT:
+def owner_of[MemberT: _Member](existing: MemberT | None, instance_id: str, member_id: str) -> MemberT:
     """Return the static member if it has this member id. Raises UNKNOWN_MEMBER_ID or FENCED_INSTANCE_ID."""
     if existing is None:
         raise KafkaError(ErrorCode.UNKNOWN_MEMBER_ID, f"Instance id {instance_id} is unknown.")

@@ -5,15 +5,13 @@ A group id belongs to one kind at a time. ``ShardContext`` lets each kind see th
 
 from collections.abc import Callable, Collection, Mapping
 from random import Random
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from ottla.groups.consumer.topics import NoTopics, Topics
 from ottla.groups.group import Group, Step
 from ottla.groups.records import GroupKind, MessageRecord
 from ottla.groups.settings import GroupSettings
 from ottla.wire.errors import ErrorCode, KafkaError
-
-ConfigT = TypeVar("ConfigT")
 
 _REPLACES_EMPTY: Final[Mapping[GroupKind, Collection[GroupKind]]] = {
     GroupKind.CLASSIC: (GroupKind.CONSUMER, GroupKind.STREAMS),
@@ -69,7 +67,9 @@ class ShardContext:
         self.settings = settings
         self._configs.clear()
 
-    def config(self, resolve: Callable[[Mapping[str, str], Mapping[str, str]], ConfigT], group_id: str) -> ConfigT:
+    def config[ConfigT](
+        self, resolve: Callable[[Mapping[str, str], Mapping[str, str]], ConfigT], group_id: str
+    ) -> ConfigT:
         """Return ``resolve(settings of the broker, settings of the group)``. The result is cached."""
         overrides = self.settings.overrides.get(group_id, {})
         key = (resolve, group_id if overrides else None)

@@ -8,7 +8,7 @@ share groups, 17 and 19 to 23 to streams groups; their messages are imported wit
 import struct
 from collections.abc import Mapping
 from enum import StrEnum
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 
@@ -129,7 +129,7 @@ class TransactionMarker(NamedTuple):
     committed: bool
 
 
-ShardRecord: TypeAlias = OffsetRecord | ClassicGroupRecord | ConsumerGroupRecord | MessageRecord | TransactionMarker
+type ShardRecord = OffsetRecord | ClassicGroupRecord | ConsumerGroupRecord | MessageRecord | TransactionMarker
 CONSUMER_GROUP_RECORDS: Final = (
     ConsumerGroupMetadata,
     ConsumerGroupPartitionMetadata,

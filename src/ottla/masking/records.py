@@ -35,7 +35,7 @@ def masked_record(key: bytes | None, value: bytes | None) -> bytes | None:
         return value
     try:
         document = msgspec.json.decode(value)
-    except (msgspec.DecodeError, UnicodeDecodeError, RecursionError):
+    except msgspec.DecodeError, UnicodeDecodeError, RecursionError:
         # It looks like a configuration, and the secrets cannot be told from the rest.
         return HIDDEN.encode()
     # Old workers could write their records with JsonConverter's schema envelope.

@@ -1,12 +1,9 @@
 """The difference between two images that are not neighbours: for listeners that begin late or get a snapshot."""
 
 from collections.abc import Mapping
-from typing import TypeVar
 
 from ottla.metadata.delta import ImageDelta, TopicDelta
 from ottla.metadata.image import ClusterImage
-
-KeyT = TypeVar("KeyT")
 
 
 def difference(before: ClusterImage, after: ClusterImage) -> ImageDelta:
@@ -31,5 +28,5 @@ def difference(before: ClusterImage, after: ClusterImage) -> ImageDelta:
     return delta
 
 
-def _changed(before: Mapping[KeyT, object], after: Mapping[KeyT, object]) -> dict[KeyT, None]:
+def _changed[KeyT](before: Mapping[KeyT, object], after: Mapping[KeyT, object]) -> dict[KeyT, None]:
     return {key: None for key in {**before, **after} if before.get(key) != after.get(key)}

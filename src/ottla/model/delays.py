@@ -143,7 +143,7 @@ def unwrap_delay(headers: Sequence[Header]) -> tuple[Delay, Sequence[Header]]:
     if headers and headers[-1][0] == DELAY_HEADER:
         try:
             return _DELAY_DECODER.decode(headers[-1][1] or b""), headers[:-1]
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             pass
     return Delay(), headers
 
@@ -159,7 +159,7 @@ def unwrap_retry(headers: Sequence[Header]) -> tuple[Retry | None, tuple[Header,
         if name == RETRY_HEADER:
             try:
                 return msgspec.json.decode(value or b"", type=Retry), (*headers[:index], *headers[index + 1 :])
-            except (msgspec.DecodeError, UnicodeDecodeError):
+            except msgspec.DecodeError, UnicodeDecodeError:
                 break
     return None, tuple(headers)
 

@@ -8,20 +8,19 @@ single class too, so that stored events stay readable when the union grows. ``Ev
 import dataclasses
 from collections.abc import Callable, Mapping
 from types import UnionType
-from typing import Annotated, Any, Final, Literal, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin
 
 import msgspec
 from msgspec import Struct
 
 from ottla.model.models import is_model, json_decoder_of, json_encode
 
-ClassT = TypeVar("ClassT", bound=type)
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
 
 _UPGRADES: Final = "__ottla_upgrades__"
 
 
-def upgrade_from(name: str, convert: Upgrade | None = None) -> Callable[[ClassT], ClassT]:
+def upgrade_from[ClassT: type](name: str, convert: Upgrade | None = None) -> Callable[[ClassT], ClassT]:
     """Return a class decorator: stored events whose ``type`` is ``name`` are read as that class.
 
     ``convert`` gets the fields of the JSON object, and returns those for the class. With the class's own name it gets

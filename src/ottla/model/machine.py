@@ -5,14 +5,9 @@ The driver appends the records to the machine's log and calls ``apply`` for each
 are sent when the log has committed the records. After a restart, the log is replayed through ``apply``.
 """
 
-from typing import Generic, Protocol, TypeVar
+from typing import Protocol
 
 from msgspec import Struct
-
-RecordT = TypeVar("RecordT")
-RecordT_contra = TypeVar("RecordT_contra", contravariant=True)
-ResponseT = TypeVar("ResponseT")
-ResponseT_co = TypeVar("ResponseT_co", covariant=True)
 
 
 class Reply(Struct, frozen=True, kw_only=True):
@@ -22,7 +17,7 @@ class Reply(Struct, frozen=True, kw_only=True):
     response: object
 
 
-class Decision(Struct, Generic[RecordT, ResponseT], frozen=True, kw_only=True):
+class Decision[RecordT, ResponseT](Struct, frozen=True, kw_only=True):
     """The records that a command writes, and the answer to send when they are committed.
 
     ``records`` are written in order, as one atomic batch if ``atomic``. ``response`` is ``None`` if the command waits
@@ -35,10 +30,10 @@ class Decision(Struct, Generic[RecordT, ResponseT], frozen=True, kw_only=True):
     atomic: bool = True
 
 
-class ReplicatedMachine(Protocol[RecordT_contra]):
+class ReplicatedMachine[RecordT](Protocol):
     """The methods of a machine that its driver calls, besides the commands."""
 
-    def apply(self, record: RecordT_contra, offset: int) -> None:
+    def apply(self, record: RecordT, offset: int) -> None:
         """Apply one record that was written at ``offset``. No other method changes replicated state."""
         ...
 

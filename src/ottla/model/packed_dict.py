@@ -19,14 +19,11 @@ from collections.abc import Callable, Iterator, Mapping, Sequence
 from functools import lru_cache
 from itertools import chain
 from operator import attrgetter
-from typing import Any, Final, Generic, TypeAlias, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 
-KeyT = TypeVar("KeyT", int, str)
-ValueT = TypeVar("ValueT")
-
-Row: TypeAlias = Sequence[Any]
+type Row = Sequence[Any]
 """The fields of a value: None, booleans, numbers, strings, bytes and their containers, but no subclass of these."""
 
 PAGE_ROWS_MAX: Final = 128
@@ -64,7 +61,7 @@ def run_step(work: Iterator[int]) -> bool:
     return True
 
 
-class PackedDict(Generic[KeyT, ValueT]):
+class PackedDict[KeyT: (int, str), ValueT]:
     """Values by key. ``to_row`` and ``from_row`` must be inverse for every value that ``pack`` is told is idle.
 
     ``get`` and ``[]`` return a value that may be changed. ``peek``, ``items`` and ``values`` leave a packed value
@@ -239,7 +236,9 @@ def _exports_of(page: _Page) -> dict[Any, bytes]:
     return {key: joined[number * size : (number + 1) * size] for number, key in enumerate(_read_rows(page))}
 
 
-def _pages_of(rows: dict[KeyT, bytes], exports: dict[KeyT, bytes], time_of: Callable[[Row], int] | None) -> list[_Page]:
+def _pages_of[KeyT: (int, str)](
+    rows: dict[KeyT, bytes], exports: dict[KeyT, bytes], time_of: Callable[[Row], int] | None
+) -> list[_Page]:
     """Return the fewest pages that hold the rows, all of about the same size."""
     keys = sorted(rows)
     count = -(-len(keys) // PAGE_ROWS_MAX)

@@ -6,14 +6,14 @@ later loss, not even a smaller one of a new job with the same name: that has a l
 
 from collections import Counter
 from collections.abc import Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec.structs import replace
 
 from ottla.monitoring.jobs import Drops, JobStatus
 from ottla.operations.rows import JobName
 
-Acknowledgements: TypeAlias = Mapping[JobName, Drops]
+type Acknowledgements = Mapping[JobName, Drops]
 
 REPORT_DELAY_MS: Final = 15_000
 """Ottla 0.4.0 reports only the age of a loss, so its time varies with the delay of the report."""

@@ -5,7 +5,7 @@ It is created by its first record. A key is ``TYPE/KIND/NAME``, and a value is J
 
 from collections.abc import Mapping
 from contextlib import aclosing, suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -14,8 +14,6 @@ from ottla.client._internal import admin_options, applicable
 from ottla.model.internal_topics import LOSSES
 from ottla.monitoring.jobs import Drops
 from ottla.operations.rows import JobName
-
-T = TypeVar("T")
 
 ACKNOWLEDGED: Final = "acknowledged"
 DELETED: Final = "deleted"
@@ -33,7 +31,7 @@ async def read_acknowledgements(admin: Admin, clients: Mapping[str, Any]) -> dic
         return {}
 
 
-def entries(values: Mapping[bytes, bytes], record_type: str, value_type: type[T]) -> dict[JobName, T]:
+def entries[T](values: Mapping[bytes, bytes], record_type: str, value_type: type[T]) -> dict[JobName, T]:
     """Return the values of one type. A record that is not understood is left out, and so acknowledges nothing."""
     found = {}
     for key, value in values.items():

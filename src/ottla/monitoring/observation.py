@@ -3,7 +3,7 @@
 import asyncio
 import time
 from collections.abc import Awaitable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -16,8 +16,6 @@ from ottla.monitoring.acknowledgements import Acknowledgements
 from ottla.monitoring.jobs import Drops, JobStatus
 from ottla.monitoring.kinds import CONSUMER_GROUPS, KINDS, JobKind
 from ottla.monitoring.observers.cluster import ObservedCluster
-
-T = TypeVar("T")
 
 OBSERVER_SECONDS: Final = 10.0
 
@@ -47,7 +45,7 @@ async def observe_jobs(
     errors: dict[str, str] = {}
     jobs: dict[JobKind, list[JobStatus]] = {}
 
-    async def attempt(check: str, call: Awaitable[T]) -> T | None:
+    async def attempt[T](check: str, call: Awaitable[T]) -> T | None:
         try:
             return await asyncio.wait_for(call, seconds)
         except (KafkaError, OSError) as error:

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from http import HTTPStatus
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 
@@ -10,8 +10,6 @@ from ottla.masking.connect_responses import masked_response
 from ottla.monitoring.jobs import JobState, JobStatus, ServiceReport
 from ottla.runtime.http_client import HttpClient, Response, TransportError
 from ottla.services.health_path import HEALTH_PATH
-
-T = TypeVar("T")
 
 CONNECT_SECONDS: Final = 3.0
 READ_SECONDS: Final = 15.0
@@ -50,7 +48,7 @@ def fetch_report(
         return _decode(response, ServiceReport)
     try:
         return fallback(client)
-    except (LookupError, TypeError, AttributeError):
+    except LookupError, TypeError, AttributeError:
         raise NoReport("is another kind of server") from None
 
 
@@ -100,16 +98,16 @@ def _request(client: HttpClient, method: str, path: str, body: bytes | None = No
         raise NoReport(f"cannot be reached: {error}", is_denied=error.permanent, has_responded=False) from None
 
 
-def _decode(response: Response, kind: type[T]) -> T:
+def _decode[T](response: Response, kind: type[T]) -> T:
     if not response.ok:
         try:
             reason = str(msgspec.json.decode(response.body)["message"])
-        except (msgspec.DecodeError, LookupError, TypeError):
+        except msgspec.DecodeError, LookupError, TypeError:
             reason = response.status_text
         if response.status in (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN):
             raise NoReport(f"refuses the request: {reason}", is_denied=True)
         raise NoReport(f"responds with an error: {reason}")
     try:
         return msgspec.json.decode(response.body, type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         raise NoReport("is another kind of server") from None

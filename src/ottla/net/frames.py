@@ -6,7 +6,7 @@ virtual machine, those of the host. So responses of a megabyte and more are put 
 """
 
 import mmap
-from typing import Final, TypeAlias
+from typing import Final
 
 STEP_BYTES: Final = 256 * 1024
 """Sizes are rounded up to a multiple of this, so that responses of similar size can use the same buffer."""
@@ -14,7 +14,7 @@ HUGE_PAGE_BYTES: Final = 2 * 1024 * 1024
 KEPT_BYTES_MAX: Final = 48 * 1024 * 1024
 HUGE_PAGES: Final = getattr(mmap, "MADV_HUGEPAGE", None)
 
-Buffer: TypeAlias = bytearray | mmap.mmap
+type Buffer = bytearray | mmap.mmap
 
 
 class Frames:

@@ -91,7 +91,7 @@ async def cluster_ids(connection: Addresses, brokers: Sequence[BrokerRow]) -> di
         try:
             async with asyncio.timeout(ANSWER_SECONDS), connection.at(address).cluster() as cluster:
                 return cluster.cluster_id
-        except (OSError, KafkaError):
+        except OSError, KafkaError:
             return None
 
     pairs = [*parse_bootstrap(connection.bootstrap), *((broker.host, broker.port) for broker in brokers)]

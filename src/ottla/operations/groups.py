@@ -169,7 +169,7 @@ async def _dead_letters(admin: Admin, name: str) -> list[DeadLetterTopic]:
     try:
         async with asyncio.timeout(DEAD_LETTER_SECONDS):
             counts = (await admin.count_dead_letters([name]))[name]
-    except (TimeoutError, ConnectionError):
+    except TimeoutError, ConnectionError:
         return []
     if isinstance(counts, KafkaError):
         return []

@@ -164,7 +164,7 @@ async def _without_new_replicas(admin: "Admin", rows: list[HealthRow], brokers: 
         moves = await moves_in_progress(admin)
         topics = await admin.list_topics(internal=True)
         moves |= await moves_in_progress(admin)
-    except (KafkaError, ConnectionError):
+    except KafkaError, ConnectionError:
         return rows
     adding = {partition: move.adding for partition, move in moves.items()}
     first = next(index for index, row in enumerate(rows) if row.check == "partitions")

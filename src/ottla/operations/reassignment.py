@@ -112,7 +112,7 @@ async def balancer_status(admin: Admin) -> BalancerStatus | None:
     """Return the status of the continuous balancer; None if it is off, or if this user or cluster cannot tell."""
     try:
         status = await admin.describe_balancer()
-    except (KafkaError, ConnectionError):
+    except KafkaError, ConnectionError:
         return None
     return None if status is None or status.state == "off" else status
 

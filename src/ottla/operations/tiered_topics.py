@@ -4,7 +4,7 @@ Brokers treat the metadata topic as an ordinary one, as Apache Kafka does. So th
 """
 
 from collections.abc import Collection, Mapping
-from typing import TYPE_CHECKING, Final, TypeAlias
+from typing import TYPE_CHECKING, Final
 
 from ottla.model.internal_topics import REMOTE_LOG_METADATA
 from ottla.operations.errors import OperationError
@@ -21,7 +21,7 @@ KEEPS_ALL_RECORDS: Final = {"retention.ms": "-1", "retention.bytes": "-1", "clea
 """The settings that the metadata topic needs."""
 FORGETS: Final = "brokers would forget remote segments"
 
-Settings: TypeAlias = Mapping[str, str | None]
+type Settings = Mapping[str, str | None]
 
 
 async def tiering_settings(admin: "Admin") -> dict[str, Settings]:

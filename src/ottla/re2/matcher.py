@@ -240,7 +240,7 @@ class Matcher:
         return list(seen)
 
 
-def select(matchers: Iterable[tuple[Matcher, list[str]]], texts: Iterable[str]) -> Generator[int, None, None]:
+def select(matchers: Iterable[tuple[Matcher, list[str]]], texts: Iterable[str]) -> Generator[int]:
     """Add each text to the lists of the matchers that accept it. Yield the work, as ``Matcher.steps`` does."""
     pairs = tuple(matchers)
     for text in texts:

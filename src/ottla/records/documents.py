@@ -1,12 +1,8 @@
 """JSON documents with a checksum, for objects in a bucket: ``{"crc32c": N, "content": DOCUMENT}``."""
 
-from typing import TypeVar
-
 from msgspec import DecodeError, Raw, Struct, json
 
 from ottla.records.crc import crc32c
-
-DocumentT = TypeVar("DocumentT", bound=Struct)
 
 
 class _Envelope(Struct, frozen=True):
@@ -20,7 +16,7 @@ def encode_document(document: Struct) -> bytes:
     return json.encode(_Envelope(crc32c(content), Raw(content)))
 
 
-def decode_document(data: bytes | memoryview, kind: type[DocumentT]) -> DocumentT:
+def decode_document[DocumentT: Struct](data: bytes | memoryview, kind: type[DocumentT]) -> DocumentT:
     """Return the document. Raises ``ValueError`` if it is damaged or of a later release."""
     try:
         envelope = json.decode(data, type=_Envelope)

@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.client import Admin, Consumer, Producer
 from ottla.client._internal import applicable
@@ -16,8 +16,6 @@ from ottla.rest_proxy.encoding import SchemaEncoders
 from ottla.rest_proxy.errors import Code
 from ottla.rest_proxy.settings import CONSUMER, CONSUMER_DEFAULTS, RestSettings
 from ottla.services.http import HttpError
-
-T = TypeVar("T")
 
 REGISTRY_DEFAULTS: Final = {"max.retries": 1}
 """The caller waits, and can retry."""
@@ -104,6 +102,6 @@ class Clients:
         settings = applicable(self.config, "consumer") | self._settings.values[CONSUMER] | dict(config or {})
         return Consumer.from_config(CONSUMER_DEFAULTS | settings, dialect="java", startup_timeout_ms=0, **options)
 
-    async def in_thread(self, call: Callable[[], T]) -> T:
+    async def in_thread[T](self, call: Callable[[], T]) -> T:
         """Run a blocking call, such as a request to the schema registry."""
         return await asyncio.get_running_loop().run_in_executor(self._threads, call)

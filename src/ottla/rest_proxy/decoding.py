@@ -99,7 +99,7 @@ class Decoder:
                 return Raw(self._readers(embedded, topic_subject(topic, part)).read_record(part, data, headers))
             except SchemaNeeded as needed:
                 await self._in_thread(needed.fetch)
-            except (ValueError, RegistryClientError):
+            except ValueError, RegistryClientError:
                 raise
             except Exception as error:  # Of any kind: the libraries raise whatever the bytes lead to.
                 raise ValueError(f"not valid {embedded}: {str(error) or type(error).__name__}") from None

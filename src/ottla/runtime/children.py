@@ -6,7 +6,7 @@ standard input.
 
 import sys
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 import msgspec
 
@@ -14,8 +14,6 @@ if TYPE_CHECKING:
     from asyncio import StreamReader, StreamWriter
     from asyncio.subprocess import Process
     from subprocess import Popen
-
-T = TypeVar("T")
 
 
 def module_command(module: str, *arguments: str) -> list[str]:
@@ -72,7 +70,7 @@ def send_settings(child: "Process", settings: object) -> None:
         child.stdin.write(msgspec.json.encode(settings) + b"\n")
 
 
-def receive_settings(kind: type[T]) -> T:
+def receive_settings[T](kind: type[T]) -> T:
     """Return the settings that the parent has sent. Exit if it has ended before that."""
     line = sys.stdin.buffer.readline()
     if not line.endswith(b"\n"):

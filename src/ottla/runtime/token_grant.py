@@ -91,5 +91,5 @@ class TokenGrant:
             raise TransportError(f"its {self._token_field} is not printable ASCII", permanent=True)
         try:
             return token, float(answer.get("expires_in") or self._default_lifetime_seconds)
-        except (ValueError, TypeError, OverflowError):
+        except ValueError, TypeError, OverflowError:
             raise TransportError("its expires_in is not a number", permanent=True) from None

@@ -12,7 +12,7 @@ For one exception, Ottla's own types decide first, then the user's rules, then t
 import errno
 import socket
 from collections.abc import Callable, Iterator
-from typing import Any, Final, Literal, TypeVar
+from typing import Any, Final, Literal
 
 from msgspec import Struct
 
@@ -31,8 +31,6 @@ from ottla.client._internal import is_retriable as is_retriable_request
 from ottla.formats.registry_client import RegistryClientError
 from ottla.services.error_class import ErrorClass as ErrorClass  # noqa: PLC0414 - callers import it from here
 from ottla.services.library_errors import class_of_library_error
-
-E = TypeVar("E", bound=Exception)
 
 ONLY_VISIBLE_TOPICS: Final = "only topics that the user may describe can match"
 """For the message about a pattern without a topic: brokers leave the others out of their lists without an error."""
@@ -59,7 +57,7 @@ _USER_RULES: Final[list[_UserRule]] = []
 """Newest first. They belong to the process: what an exception means does not depend on the code that catches it."""
 
 
-def register_error(
+def register_error[E: Exception](
     kind: type[E],
     error_class: Literal["retriable", "fatal", "bad_record"],
     *,

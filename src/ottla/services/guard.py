@@ -126,6 +126,6 @@ def _is_ip_literal(name: str) -> bool:
             IPv6Address(name.strip("[]"))
         else:
             socket.inet_aton(name)  # also accepts the short forms that clients connect to, such as 127.1
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return False
     return True

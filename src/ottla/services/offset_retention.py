@@ -113,7 +113,7 @@ class OffsetKeeper:
                 cluster = await admin.describe_cluster()
                 brokers = [ConfigResource("broker", str(broker.node_id)) for broker in cluster.brokers]
                 described = await admin.describe_configs(brokers, names=[_RETENTION])
-        except (OSError, KafkaError):
+        except OSError, KafkaError:
             return RENEW_SECONDS
         seconds = RENEW_SECONDS_MAX
         for configs in described.values():

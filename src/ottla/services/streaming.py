@@ -58,7 +58,7 @@ async def write(scope: Scope, send: Send, data: bytes) -> None:
             await send({"type": "http.response.body", "body": data, "more_body": True})
             # uvicorn waits for room before it writes, not after.
             await send({"type": "http.response.body", "body": b"", "more_body": True})
-    except (TimeoutError, asyncio.CancelledError):
+    except TimeoutError, asyncio.CancelledError:
         # An orderly close would wait for this client to read what is buffered.
         if abort := scope.get("state", {}).get(ABORT):
             abort()
@@ -78,7 +78,7 @@ def event(data: Any, *, name: str = "", event_id: str = "") -> bytes:
 class EventStream(Response):
     """Sends chunks of whole events. The next chunk is made only when the client has taken the one before."""
 
-    def __init__(self, first: bytes, rest: AsyncGenerator[bytes, None]) -> None:
+    def __init__(self, first: bytes, rest: AsyncGenerator[bytes]) -> None:
         super().__init__()
         self._first = first
         self._rest = rest

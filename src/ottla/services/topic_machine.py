@@ -11,7 +11,7 @@ not count. Records that cannot be applied are logged and skipped: they must not 
 
 import asyncio
 from collections.abc import Callable, Mapping, Sequence
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -36,7 +36,6 @@ from ottla.services.replication import replication_factor
 
 log = get_logger(__name__)
 
-Response = TypeVar("Response")
 
 POLL_SECONDS: Final = 1.0
 
@@ -116,7 +115,7 @@ class TopicDriver:
             return f"{self._topic.name} has not been read to its end yet"
         return None if self.failure is None else f"{self._topic.name} cannot be read: {self.failure}"
 
-    async def submit(self, command: Callable[[], Decision[TopicRecord, Response]]) -> Response:
+    async def submit[Response](self, command: Callable[[], Decision[TopicRecord, Response]]) -> Response:
         """Run a command on the newest state. Return its response when its records are applied here."""
         async with self._commands:
             await self.catch_up()

@@ -10,14 +10,12 @@ A rule that involves several settings is not part of a definition: its component
 """
 
 from collections.abc import Collection, Iterator, Mapping
-from typing import Any, Final, TypeVar, overload
+from typing import Any, Final, overload
 
 from ottla.settings.errors import InvalidSettingsError, SettingError
 from ottla.settings.setting import Setting, Support
 
 MISSING: Final = "this setting is missing"
-
-T = TypeVar("T")
 
 
 class Values:
@@ -39,7 +37,7 @@ class Values:
         """About values that are accepted but not used."""
 
     @overload
-    def __getitem__(self, name: Setting[T]) -> T: ...
+    def __getitem__[T](self, name: Setting[T]) -> T: ...
     @overload
     def __getitem__(self, name: str) -> Any: ...
     def __getitem__(self, name: Setting | str) -> Any:

@@ -3,22 +3,12 @@
 import math
 from collections.abc import Callable, Iterable
 from enum import Enum, auto
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, TypedDict, Unpack, overload
+from typing import TYPE_CHECKING, Any, Final, Literal, TypedDict, Unpack, overload
 
 from msgspec import Struct
 from msgspec.structs import replace
 
 from ottla.settings.values import normalized, parse_boolean, parse_integer, parse_list, parse_number
-
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
-    # With a default, an annotation can leave out the type of the value.
-    T_co = TypeVar("T_co", covariant=True, default=Any)
-else:
-    from typing import TypeVar
-
-    T_co = TypeVar("T_co", covariant=True)
 
 
 class Type(Enum):
@@ -73,7 +63,7 @@ class _Options(_Details, total=False):
     choices: tuple[str, ...]
 
 
-class Setting(Struct, Generic[T_co], frozen=True):
+class Setting[T = Any](Struct, frozen=True):
     """A setting, and the key for its value, whose static type follows from ``type``, ``default`` and ``required``.
 
     ``Setting[Mode](...)`` narrows a string with ``choices`` to the ``Literal`` type ``Mode``. A name that ends with
@@ -107,7 +97,7 @@ class Setting(Struct, Generic[T_co], frozen=True):
     if TYPE_CHECKING:
         @overload
         def __init__(self, name: str, type: _Text, documentation: str,
-                     default: T_co, *, choices: tuple[T_co, ...], **options: Unpack[_Details]) -> None: ...
+                     default: T, *, choices: tuple[T, ...], **options: Unpack[_Details]) -> None: ...
         @overload
         def __init__(self: "Setting[bool]", name: str, type: _Boolean, documentation: str,
                      default: bool, **options: Unpack[_Options]) -> None: ...

@@ -31,7 +31,7 @@ def parse_integer(value: Any) -> int:
 def parse_number(value: Any) -> float:
     try:
         return float(value)
-    except (TypeError, ValueError, OverflowError):
+    except TypeError, ValueError, OverflowError:
         raise ValueError("expected a number") from None
 
 

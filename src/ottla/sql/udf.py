@@ -6,13 +6,11 @@ A decorator returns its function or class unchanged, and raises ``TypeError`` if
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, TypeVar, overload
+from typing import Any, overload
 
 from ottla.sql.functions.extensions import adapters
 
 __all__ = ["udaf", "udf", "udtf"]
-
-Decorated = TypeVar("Decorated", bound=Callable[..., Any])
 
 
 def _decorating(target: Any, name: str | None, define: adapters.Define) -> Any:
@@ -24,9 +22,11 @@ def _decorating(target: Any, name: str | None, define: adapters.Define) -> Any:
 
 
 @overload
-def udf(function: Decorated, /) -> Decorated: ...
+def udf[Decorated: Callable[..., Any]](function: Decorated, /) -> Decorated: ...
 @overload
-def udf(*, name: str | None = None, deterministic: bool = True) -> Callable[[Decorated], Decorated]: ...
+def udf[Decorated: Callable[..., Any]](
+    *, name: str | None = None, deterministic: bool = True
+) -> Callable[[Decorated], Decorated]: ...
 def udf(function: Any = None, /, *, name: str | None = None, deterministic: bool = True) -> Any:
     """Define a scalar function. With NULL for a parameter that does not allow None, it is NULL without a call.
 
@@ -36,18 +36,18 @@ def udf(function: Any = None, /, *, name: str | None = None, deterministic: bool
 
 
 @overload
-def udtf(function: Decorated, /) -> Decorated: ...
+def udtf[Decorated: Callable[..., Any]](function: Decorated, /) -> Decorated: ...
 @overload
-def udtf(*, name: str | None = None) -> Callable[[Decorated], Decorated]: ...
+def udtf[Decorated: Callable[..., Any]](*, name: str | None = None) -> Callable[[Decorated], Decorated]: ...
 def udtf(function: Any = None, /, *, name: str | None = None) -> Any:
     """Define a table function, which returns an ``Iterator``, ``Iterable`` or ``list`` with a value for each row."""
     return _decorating(function, name, adapters.table_functions)
 
 
 @overload
-def udaf(aggregate: Decorated, /) -> Decorated: ...
+def udaf[Decorated: Callable[..., Any]](aggregate: Decorated, /) -> Decorated: ...
 @overload
-def udaf(*, name: str | None = None) -> Callable[[Decorated], Decorated]: ...
+def udaf[Decorated: Callable[..., Any]](*, name: str | None = None) -> Callable[[Decorated], Decorated]: ...
 def udaf(aggregate: Any = None, /, *, name: str | None = None) -> Any:
     """Define an aggregate function by a class. The parameters of ``__init__`` are literals at the end of a call.
 

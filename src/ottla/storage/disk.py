@@ -13,7 +13,7 @@ import sys
 from collections.abc import Callable, Iterable
 from functools import partial
 from threading import Lock
-from typing import Final, NamedTuple, Protocol, TypeAlias, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from ottla.model.disk_reserve import AUTOMATIC, disk_levels
 from ottla.runtime.boot import boot_id
@@ -21,8 +21,7 @@ from ottla.runtime.fsync import sync_directory, sync_fully
 from ottla.storage.errors import NO_SPACE
 from ottla.storage.flush.aio_fsync import KernelSync
 
-Bytes: TypeAlias = bytes | bytearray | memoryview
-T = TypeVar("T")
+type Bytes = bytes | bytearray | memoryview
 
 RELEASES_MAX: Final = 3
 """For one call. Another program may take the released space first, and no release helps if inodes are lacking."""
@@ -84,7 +83,7 @@ class Disk:
         except OSError as error:
             self._repeat_with_space(error, fd, size, partial(_write_all, fd, memoryview(data).cast("B"), position))
 
-    def _repeat_with_space(self, error: OSError, place: int | str, size: int, call: Callable[[], T]) -> T:
+    def _repeat_with_space[T](self, error: OSError, place: int | str, size: int, call: Callable[[], T]) -> T:
         """Repeat a call that has failed with ``error`` at a descriptor or path, if a reserve has space for it."""
         for _ in range(RELEASES_MAX):
             if error.errno not in NO_SPACE:
@@ -181,7 +180,7 @@ class Disk:
         """Rename atomically; an existing ``target`` is replaced. The new name is durable after ``sync_directory``."""
         self._add_name(target, partial(os.rename, source, target))
 
-    def _add_name(self, path: str, call: Callable[[], T]) -> T:
+    def _add_name[T](self, path: str, call: Callable[[], T]) -> T:
         try:
             return call()
         except OSError as error:
@@ -298,7 +297,7 @@ class Disk:
                 self.sync_directory(path)
                 return
             fd = self.open(path, writable=False)
-        except (FileNotFoundError, NotADirectoryError):
+        except FileNotFoundError, NotADirectoryError:
             return
         try:
             self.sync(fd)

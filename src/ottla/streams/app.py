@@ -28,12 +28,9 @@ from ottla.streams.topology import Topology, check_name
 
 if TYPE_CHECKING:
     from starlette.types import ASGIApp
-    from typing_extensions import TypeVar
 
     from ottla.streams.runner import Instance
 
-    K = TypeVar("K", default=bytes)
-    V = TypeVar("V", default=bytes)
 
 run_interceptor: Final[ContextVar[Callable[[App, int | None], None] | None]] = ContextVar("run", default=None)
 """Gets the calls of ``App.run`` while ``ottla streams`` imports a module, which may lack a ``__main__`` guard."""
@@ -97,7 +94,7 @@ class App:
         """Which of the processes of ``run(processes=N)`` this is."""
 
     @overload
-    def stream(
+    def stream[K = bytes, V = bytes](
         self,
         *topics: str,
         pattern: str | re.Pattern[str] | None = None,
@@ -133,7 +130,7 @@ class App:
         return source_stream(self.topology, topics, key, value, timestamp, pattern=pattern)
 
     @overload
-    def table(
+    def table[K = bytes, V = bytes](
         self,
         topic: str,
         *,
@@ -177,7 +174,7 @@ class App:
         return source_table(self.topology, topic, key, value, name, timestamp=timestamp, history=history, ttl=ttl)
 
     @overload
-    def global_table(
+    def global_table[K = bytes, V = bytes](
         self, topic: str, *, key: type[K] | Serde[K] = ..., value: type[V] | Serde[V] = ..., name: str
     ) -> GlobalTable[K, V]: ...
 
@@ -190,14 +187,14 @@ class App:
         """Read all partitions of a topic into the store ``name`` in every process, before its tasks start."""
         return GlobalTable(self.topology, topic, key, value, name)
 
-    def key_value_store(
+    def key_value_store[K = bytes, V = bytes](
         self, name: str, *, key: type[K] | Serde[K], value: type[V] | Serde[V]
     ) -> StoreDefinition[KeyValueStore[K, V]]:
         """Declare a key-value store for ``Stream.process``."""
         spec = StoreSpec(name=name, key=serde_of(key), value=serde_of(value))
         return StoreDefinition(self.topology, spec, KeyValueStore)
 
-    def window_store(
+    def window_store[K = bytes, V = bytes](
         self,
         name: str,
         *,
@@ -219,7 +216,7 @@ class App:
         )
         return StoreDefinition(self.topology, replace(spec, windows=f"windows of {size_ms} ms"), WindowStore)
 
-    def session_store(
+    def session_store[K = bytes, V = bytes](
         self, name: str, *, key: type[K] | Serde[K], value: type[V] | Serde[V], retention: Duration
     ) -> StoreDefinition[SessionStore[K, V]]:
         """Declare a store for ``Stream.process`` with a value per key and session."""
@@ -227,7 +224,7 @@ class App:
         spec = session_store_spec(name, serde_of(key), serde_of(value), retention_ms=retention_ms)
         return StoreDefinition(self.topology, replace(spec, windows="sessions"), SessionStore)
 
-    def versioned_store(
+    def versioned_store[K = bytes, V = bytes](
         self, name: str, *, key: type[K] | Serde[K], value: type[V] | Serde[V], history: Duration
     ) -> StoreDefinition[VersionedStore[K, V]]:
         """Declare a store for ``Stream.process`` that keeps the earlier values of its keys for ``history``."""

@@ -9,7 +9,7 @@ from contextlib import suppress
 from itertools import chain, groupby, repeat
 from math import ceil
 from types import FunctionType, ModuleType
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from msgspec import Struct
 
@@ -18,9 +18,6 @@ from ottla.formats.framing import Part, has_schema_header, without_schema_header
 from ottla.formats.serdes import Serde
 from ottla.records.columns import has_null, take, total_size
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 Headers = tuple[tuple[str, bytes | None], ...]
 
 SAMPLED_RECORDS: Final = 4
@@ -28,7 +25,7 @@ SAMPLED_OBJECTS_MAX: Final = 1_000
 """How many records are measured to estimate a batch's memory, and how many objects of each at most."""
 
 
-class Record(Struct, Generic[K, V], frozen=True):
+class Record[K, V](Struct, frozen=True):
     """One record with its metadata. ``timestamp`` is in milliseconds since the epoch.
 
     ``topic``, ``partition`` and ``offset`` are the position of the input record that it was derived from, if any.

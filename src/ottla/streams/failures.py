@@ -91,5 +91,5 @@ def _header_value(text: str) -> bytes:
 def _as_json(value: Any) -> bytes | None:
     try:
         return value if value is None or isinstance(value, bytes) else msgspec.json.encode(value, enc_hook=repr)
-    except (TypeError, ValueError, RecursionError):
+    except TypeError, ValueError, RecursionError:
         return repr(value).encode(errors="replace")

@@ -20,7 +20,7 @@ from ottla import formats
 from ottla.formats.deserializer import SchemaDeserializer
 from ottla.formats.framing import Part
 from ottla.formats.registry_client import RegistryClient, RegistryClientError, topic_subject
-from ottla.formats.serdes import Serde, T
+from ottla.formats.serdes import Serde
 from ottla.streams.batch import HeaderSerde
 from ottla.streams.errors import TopologyError
 
@@ -37,7 +37,7 @@ class RegistrySerde(HeaderSerde, frozen=True, kw_only=True):
     for_output: Callable[[str, Part], Serde[Any]]
 
 
-def Avro(  # noqa: N802 - used like a type
+def Avro[T](  # noqa: N802 - used like a type
     kind: type[T] | None = None,
     *,
     registry: RegistryClient | str,
@@ -58,7 +58,7 @@ def Avro(  # noqa: N802 - used like a type
     )
 
 
-def JsonSchema(  # noqa: N802 - used like a type
+def JsonSchema[T](  # noqa: N802 - used like a type
     kind: type[T] | None = None,
     *,
     registry: RegistryClient | str,
@@ -69,7 +69,7 @@ def JsonSchema(  # noqa: N802 - used like a type
     return _registry_serde("JSON Schema", formats.JsonSerializer, registry, (kind, schema), options)
 
 
-def Protobuf(  # noqa: N802 - used like a type
+def Protobuf[T](  # noqa: N802 - used like a type
     kind: type[T] | None = None,
     *,
     registry: RegistryClient | str,
@@ -82,7 +82,7 @@ def Protobuf(  # noqa: N802 - used like a type
     return _registry_serde("Protobuf", serializer_class, registry, (kind, schema), options)
 
 
-def input_serde(serde: Serde[T], topic: str | None, part: Part) -> Serde[T]:
+def input_serde[T](serde: Serde[T], topic: str | None, part: Part) -> Serde[T]:
     """Return the serde for reading a topic, and for storing what was read. The topics of a pattern are None."""
     if isinstance(serde, RegistrySerde):
         return serde if topic is None else serde.for_input(topic, part)
@@ -99,7 +99,7 @@ def input_serde(serde: Serde[T], topic: str | None, part: Part) -> Serde[T]:
     return serde
 
 
-def output_serde(serde: Serde[T], topic: str, part: Part) -> Serde[T]:
+def output_serde[T](serde: Serde[T], topic: str, part: Part) -> Serde[T]:
     """Return the serde for writing an output topic."""
     return serde.for_output(topic, part) if isinstance(serde, RegistrySerde) else serde
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import ExitStack
-from typing import TYPE_CHECKING, Literal, TypeVar
+from typing import TYPE_CHECKING, Literal
 
 from ottla.runtime import garbage_collector
 
@@ -18,8 +18,6 @@ with garbage_collector.loading():
 if TYPE_CHECKING:
     from ottla.client import Admin
     from ottla.testing.security import BrokerSecurity
-
-T = TypeVar("T")
 
 
 class KafkaBroker(TemporaryKafka):
@@ -153,6 +151,6 @@ class KafkaBroker(TemporaryKafka):
             raise RuntimeError("users and ACLs need the fixture secure_kafka, or a KafkaBroker with security_protocol")
         return self._security
 
-    def _administer(self, action: "Callable[[Admin], Awaitable[T]]") -> T:
+    def _administer[T](self, action: "Callable[[Admin], Awaitable[T]]") -> T:
         with self._lock:
             return self._serving_clients().administer(action)

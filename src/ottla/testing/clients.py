@@ -8,7 +8,7 @@ import socket
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import ExitStack
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from ottla.client import Admin
 from ottla.client._internal import Portal
@@ -18,7 +18,6 @@ if TYPE_CHECKING:
     from ottla.testing.registry import TestRegistry
     from ottla.testing.services import ConnectAndSql
 
-T = TypeVar("T")
 
 CALL_SECONDS: Final = 60.0
 CLIENT_ID: Final = "ottla-testing"
@@ -60,7 +59,7 @@ class Clients:
     def has_services(self) -> bool:
         return self._registry is not None
 
-    def administer(self, action: Callable[[Admin], Awaitable[T]]) -> T:
+    def administer[T](self, action: Callable[[Admin], Awaitable[T]]) -> T:
         """Run ``action`` with an admin client that may do everything, and return its result."""
 
         async def run() -> T:

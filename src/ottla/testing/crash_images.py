@@ -84,7 +84,7 @@ class FaultyDisk(Disk):
     def write(self, fd: int, data: Bytes, position: int) -> None:
         try:
             self._ask("write", self._paths[fd])
-        except (OSError, Killed):
+        except OSError, Killed:
             part = memoryview(data).cast("B")[: int(len(data) * self.short)]
             if part:
                 super().write(fd, part, position)

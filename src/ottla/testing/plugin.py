@@ -11,7 +11,7 @@ are wrappers of the old style, because every run of pytest loads them, with whic
 import sys
 from collections.abc import Generator, Iterator, Sequence
 from importlib.machinery import ModuleSpec, PathFinder
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from ottla.testing.broker import KafkaBroker
     from ottla.testing.cluster import KafkaCluster
     from ottla.testing.temporary import TemporaryKafka
-
-K = TypeVar("K", bound="TemporaryKafka")
 
 
 class _PlainImports:
@@ -86,7 +84,7 @@ def kafka_cluster(request: pytest.FixtureRequest) -> "Iterator[KafkaCluster]":
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any, None]:
+def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any]:
     with new_scope() as scope:
         yield
     if scope.is_used:
@@ -94,7 +92,7 @@ def pytest_fixture_setup(request: pytest.FixtureRequest) -> Generator[None, Any,
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, None]:
+def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any]:
     with new_scope() as scope:
         yield
     if scope.is_used:
@@ -103,7 +101,7 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, Any, None]:
 
 
 @pytest.hookimpl(hookwrapper=True)
-def pytest_runtest_teardown() -> Generator[None, Any, None]:
+def pytest_runtest_teardown() -> Generator[None, Any]:
     with new_scope() as scope:
         outcome = yield
     for clean_up in (scope.end, *after_each_test):
@@ -123,7 +121,7 @@ def _settings(request: pytest.FixtureRequest) -> dict[str, str]:
     return parse_assignments(lines)
 
 
-def _running(brokers: K, request: pytest.FixtureRequest) -> Iterator[K]:
+def _running[K: TemporaryKafka](brokers: K, request: pytest.FixtureRequest) -> Iterator[K]:
     brokers.manifests = tuple(request.config.getini("ottla_apply"))
 
     def start_if_stopped() -> None:

@@ -7,13 +7,13 @@ belongs to a log is always a prefix.
 
 from bisect import bisect_left
 from collections.abc import Sequence
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec import Struct
 
 from ottla.model import Uuid
 
-Epochs: TypeAlias = tuple[tuple[int, int], ...]
+type Epochs = tuple[tuple[int, int], ...]
 """Leader epochs with their start offsets, both ascending."""
 
 

@@ -14,7 +14,7 @@ See docs/design/tiering-and-backup.md#bucket-ownership.
 """
 
 from collections.abc import Collection, Mapping
-from typing import Final, Literal, NamedTuple, TypeAlias
+from typing import Final, Literal, NamedTuple
 
 from msgspec import Struct
 
@@ -43,7 +43,7 @@ class Claim(Struct, frozen=True, kw_only=True):
     """Like ``address``, only for messages."""
 
 
-Claims: TypeAlias = Mapping[int, Claim]
+type Claims = Mapping[int, Claim]
 """The claims in the bucket, by the node id in their object's name."""
 
 DAMAGED_CLAIM: Final = Claim(

@@ -6,7 +6,7 @@ its transaction. See docs/design/request-path.md#order-behind-a-refused-batch.
 """
 
 from collections import OrderedDict
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -19,7 +19,7 @@ BATCHES_MAX: Final = 10_000
 IN_FLIGHT_MAX: Final = 5
 """Of an idempotent producer. One that sends more batches without a retry has given the postponed one up."""
 
-Place: TypeAlias = tuple[str | Uuid, int]
+type Place = tuple[str | Uuid, int]
 """A partition, with its topic's id if the broker does not know the name."""
 
 

@@ -10,7 +10,7 @@ Here the next command is decided on the state after that record, and its answer 
 """
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from ottla.model import Decision
 from ottla.model.packed_dict import PackedDict, run_step
@@ -39,7 +39,7 @@ from ottla.transactions.transaction import (
 )
 from ottla.wire.errors import ErrorCode, KafkaError
 
-TransactionDecision: TypeAlias = Decision[TransactionRecord, object]
+type TransactionDecision = Decision[TransactionRecord, object]
 
 IDLE_MS: Final = 60_000
 """An id without a transaction for this long is kept compressed."""

@@ -7,7 +7,7 @@ overrun when it compares the last position with the end.
 
 from collections.abc import Callable, Sequence
 from struct import Struct, error, pack, unpack_from
-from typing import Any, ClassVar, Protocol, TypeVar
+from typing import Any, ClassVar, Protocol
 
 from ottla.model import Uuid
 from ottla.wire.failures import DecodeError, EncodeError
@@ -96,9 +96,6 @@ class Message(Protocol):
     def read(cls, r: "Reader", version: int) -> Any: ...
 
 
-MessageT = TypeVar("MessageT", bound=Message)
-
-
 class Reader:
     """``buf`` is a ``memoryview`` for messages with records (``HAS_RECORDS``) and ``bytes`` for all others."""
 
@@ -135,7 +132,7 @@ class Writer:
         return self.segments
 
 
-def decode(
+def decode[MessageT: Message](
     cls: type[MessageT],
     buf: bytes | bytearray | memoryview,
     version: int,

@@ -1,12 +1,10 @@
-from typing import Any, TypeVar
+from typing import Any
 
 from ottla.wire.codec import Region
 
-_MessageT = TypeVar("_MessageT")
-
-def try_read(
-    cls: type[_MessageT], buf: bytes | bytearray | memoryview, version: int, start: int, allow_trailing: bool
-) -> _MessageT | None: ...
+def try_read[MessageT](
+    cls: type[MessageT], buf: bytes | bytearray | memoryview, version: int, start: int, allow_trailing: bool
+) -> MessageT | None: ...
 def try_read_prefix(buf: bytes | bytearray | memoryview) -> tuple[int, int, int, str | None, int] | None: ...
 def try_write(message: Any, version: int, prefix: bytes) -> list[bytes | Region] | None: ...
 def try_write_response(message: Any, version: int, correlation_id: int) -> list[bytes | Region] | None: ...

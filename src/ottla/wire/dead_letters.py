@@ -1,12 +1,12 @@
 """The headers and the settings of a share group's dead letters (KIP-1191), for the broker and the worker."""
 
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from ottla.model import TopicPartition
 from ottla.wire.conditions import rename_unchecked
 
-Header: TypeAlias = tuple[str, bytes | None]
+type Header = tuple[str, bytes | None]
 
 TOPIC_NAME: Final = "errors.deadletterqueue.topic.name"
 COPY_RECORD: Final = "errors.deadletterqueue.copy.record.enable"

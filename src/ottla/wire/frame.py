@@ -8,13 +8,13 @@ message; a response is a length, the correlation id (tagged fields where flexibl
 
 from struct import Struct as Packer
 from struct import error
+from typing import TypeVar
 
 from msgspec import Struct
 
 from ottla.wire.api_table import ROWS
 from ottla.wire.codec import (
     Message,
-    MessageT,
     Region,
     decode,
     encode_segments,
@@ -25,6 +25,8 @@ from ottla.wire.codec import (
 )
 from ottla.wire.failures import DecodeError, EncodeError
 from ottla.wire.primitives import Buffer
+
+MessageT = TypeVar("MessageT", bound=Message)
 
 _PREFIX = Packer(">hhih")
 _PREFIX_BYTES = _PREFIX.size

@@ -171,7 +171,7 @@ class ResponseTemplate:
                 size, at = size & 127 | more << 7, at + 2
             else:
                 size, at = read_uvarint(frame, at)
-        except (DecodeError, IndexError):
+        except DecodeError, IndexError:
             return None
         end = at + size - 1
         if size == 0 or len(frame) != end + len(self._tail) or not frame.endswith(self._tail):

@@ -120,5 +120,5 @@ def close(*clients: Sequence[Any] | Any) -> None:
             elif isinstance(client, Producer):
                 client.purge()
                 client.flush(1)
-        except (KafkaException, RuntimeError):
+        except KafkaException, RuntimeError:
             pass

@@ -88,7 +88,7 @@ class Pipeline(Worker):
                 while self._waiting:
                     self._take_answer(connection)
                 self.wait(max(sent, 1))
-        except (BrokenPipeError, ConnectionResetError):
+        except BrokenPipeError, ConnectionResetError:
             # The broker has closed the connection. It may have answered before, as a node does during a clean stop.
             while self._waiting:
                 self._take_answer(connection)

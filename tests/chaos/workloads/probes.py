@@ -37,7 +37,7 @@ class Probe(Worker):
                         self.history.complete(invoked, "fail", err=str(failure))
                         raise
                     self.history.complete(invoked, "ok", seen)
-        except (OSError, ProtocolFailure):
+        except OSError, ProtocolFailure:
             time.sleep(PAUSE_SECONDS)
 
     def look(self, connection: RawConnection) -> list[Watch]:

@@ -65,9 +65,7 @@ class TopicsByPartition(MemoryTopics):
         last = {(record.partition, record.key): record for record in self._records[TOPIC]}
         self._records[TOPIC] = [each for each in self._records[TOPIC] if last[each.partition, each.key] is each]
 
-    def read(
-        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
-    ) -> Generator[list[StoredRecord], None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[list[StoredRecord]]:
         for partition, end in ends.items():
             yield from super().read(topic, starts, {partition: end})
 

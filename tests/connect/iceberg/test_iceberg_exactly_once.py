@@ -56,7 +56,7 @@ def test_a_failure_at_any_write_or_commit_neither_loses_nor_repeats_a_record(
             try:
                 sink.put(records(0, 3))
                 sink.flush()
-            except (Crash, RewindError):
+            except Crash, RewindError:
                 sink.restart()
             was_reached, steps_left = steps_left <= 0, -1
             sink.put(records(0, 5))

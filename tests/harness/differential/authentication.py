@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import struct
 from collections.abc import Callable, Mapping
-from typing import Any, TypeAlias
+from typing import Any
 
 from harness.credentials import UNSECURED_TOKENS, jaas, unsigned_token
 from harness.processes import wait_until
@@ -44,7 +44,7 @@ CONFIG = UNSECURED_TOKENS | {
 SCRAM_USERS = {"alice": SCRAM, "bob": SCRAM, "carol": EXPIRING}
 """A user's password is its name."""
 AS_OWNER = b"\0owner\0owner"
-Transcript: TypeAlias = list[Any]
+type Transcript = list[Any]
 
 
 def create_scram_users() -> AlterUserScramCredentialsRequest:
@@ -126,7 +126,7 @@ class Login:
         if CLOSED not in self.transcript:
             try:
                 self.transcript.append(exchange())
-            except (ProtocolFailure, ConnectionError):
+            except ProtocolFailure, ConnectionError:
                 self.transcript.append(CLOSED)
             except TimeoutError:
                 self.transcript.append("silent")

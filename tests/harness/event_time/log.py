@@ -35,7 +35,7 @@ MARKER = Entry(Transaction("aborted"))
 
 
 @coroutine
-def _round_trip() -> Generator[None, None, None]:
+def _round_trip() -> Generator[None]:
     """Let the simulation do other things before a request is answered."""
     yield
 

@@ -57,7 +57,7 @@ def _is_equal(expected: Any, actual: Any, *, is_typed: bool) -> bool:
         return bool(expected == actual)
     try:
         return bool(expected == _like(expected, actual))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return False
 
 

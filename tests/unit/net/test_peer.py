@@ -121,7 +121,7 @@ class Server:
                 if body == b"":
                     return
                 writer.write(struct.pack(">i", len(body)) + body)
-        except (asyncio.IncompleteReadError, ConnectionResetError):
+        except asyncio.IncompleteReadError, ConnectionResetError:
             return
         finally:
             writer.close()

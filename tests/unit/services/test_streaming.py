@@ -49,7 +49,7 @@ class Firehose:
             writer.close()
 
     async def _events(self, _: Request) -> Response:
-        async def chunks() -> AsyncGenerator[bytes, None]:
+        async def chunks() -> AsyncGenerator[bytes]:
             try:
                 while True:
                     self.chunks += 1

@@ -12,7 +12,7 @@ import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from itertools import count
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakValueDictionary
 
 import duckdb
@@ -28,8 +28,6 @@ from ottla.analytics.exactness import check_arrow
 from ottla.analytics.frames import unique_names
 from ottla.client import KafkaError
 from ottla.formats.registry.rest import RegistryClientError
-
-T = TypeVar("T")
 
 _MISSING: Final = re.compile(r'Table with name "?(__ottla_\d+)(?:_view)?"? does not exist')
 _LISTS_COLUMNS: Final = re.compile(
@@ -144,7 +142,7 @@ class PublicEngine:
         relation = self._database.sql(text, params=parameters)
         return [Column(name=name, type=kind) for name, kind in zip(relation.columns, relation.types, strict=True)]
 
-    def _with_sources(self, text: str, action: Callable[[], T]) -> T:
+    def _with_sources[T](self, text: str, action: Callable[[], T]) -> T:
         """Run an action that binds a statement, with the current columns of the sources that it needs."""
         self._detach()
         self._restore_views()
@@ -170,7 +168,7 @@ class PublicEngine:
                 continue
             try:
                 self._attach(registration)
-            except (AnalyticsError, KafkaError, RegistryClientError, OSError):
+            except AnalyticsError, KafkaError, RegistryClientError, OSError:
                 # The view would list its placeholder column. The error is not the cause of any later one.
                 self._database.execute(f"DROP VIEW IF EXISTS {registration.view}")
                 self._hidden.add(registration.name)

@@ -110,7 +110,7 @@ class Translator:
             return node
         try:
             return with_join_columns(node, self._parser, fields_of)
-        except (duckdb.BinderException, duckdb.CatalogException):
+        except duckdb.BinderException, duckdb.CatalogException:
             bind_query()  # A mistake in the query has its own error.
             raise unsupported("a shared column of this join", "Join with ON, and name the table.") from None
 

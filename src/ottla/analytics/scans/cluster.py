@@ -128,7 +128,7 @@ class Cluster:
     async def cleaning(self, topic: str) -> Cleaning:
         try:
             config = {entry.name: entry.value for entry in await self._admin.describe_config(topic)}
-        except (AuthorizationError, UnknownTopicError):
+        except AuthorizationError, UnknownTopicError:
             return Cleaning()
         return Cleaning(
             is_enabled="compact" in (config.get("cleanup.policy") or "compact"),

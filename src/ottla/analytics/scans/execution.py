@@ -5,14 +5,12 @@ from collections import Counter, defaultdict
 from collections.abc import Coroutine, Iterator
 from concurrent.futures import Future, wait
 from contextlib import ExitStack, contextmanager
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 import duckdb
 
 from ottla.analytics.errors import BadRecordError
 from ottla.analytics.scans.cluster import Cluster
-
-T = TypeVar("T")
 
 CANCEL_CHECK_SECONDS: Final = 0.05
 _BITMAP_OFFSETS: Final = 4096
@@ -42,7 +40,7 @@ class Execution:
         """Bitmaps of offsets by topic, partition and block, so that a record counts once in any number of scans."""
         self._lock = threading.Lock()
 
-    def request(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def request[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the clients' event loop. Raises ``duckdb.InterruptException`` after a cancellation."""
         return self.cluster.portal.run(coroutine, wait=self._wait)
 
@@ -77,7 +75,7 @@ class Execution:
         if self.is_cancelled:
             raise duckdb.InterruptException("the statement was interrupted")
 
-    def _wait(self, future: Future[T]) -> T:
+    def _wait[T](self, future: Future[T]) -> T:
         while True:
             done, _ = wait([future], CANCEL_CHECK_SECONDS)
             self.check_cancelled()

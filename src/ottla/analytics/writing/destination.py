@@ -69,7 +69,7 @@ def sample_destination(execution: Execution, topic: str, source_formats: Mapping
     try:
         snapshot = execution.request(execution.cluster.snapshot(topic))
         batches = Reader(execution, snapshot, snapshot.ranges).sample()
-    except (UnknownTopicError, AuthorizationError):
+    except UnknownTopicError, AuthorizationError:
         return Destination(formats=source_formats)
     records = Records(batches)
     notations = {}

@@ -94,7 +94,7 @@ class Creator:
         assert entry.point is not None
         return entry.point
 
-    async def follow(self, interval_seconds: float) -> AsyncGenerator[Point | UnavailableError, None]:
+    async def follow(self, interval_seconds: float) -> AsyncGenerator[Point | UnavailableError]:
         """Yield a new restore point at each interval, or the outage of the cluster or the bucket that prevents it."""
         loop = asyncio.get_running_loop()
         while True:

@@ -1,7 +1,7 @@
 """Reads what a restore point has besides records, and names what the source does not reveal."""
 
 from collections.abc import Awaitable, Callable, Iterable, Mapping, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -22,8 +22,6 @@ from ottla.wire.messages.list_groups_request import ListGroupsRequest
 DELETE_RETENTION_MS: Final = 86_400_000
 TOPICS_PER_REQUEST: Final = 200
 _ANY: Final = 1
-
-T = TypeVar("T")
 
 
 class TopicSettings(Struct, frozen=True, kw_only=True):
@@ -165,7 +163,7 @@ def _beyond_defaults(
     return found
 
 
-async def _optional(call: Awaitable[T], subject: str, permission: str, omissions: list[str]) -> T | None:
+async def _optional[T](call: Awaitable[T], subject: str, permission: str, omissions: list[str]) -> T | None:
     try:
         return await call
     except KafkaError as error:

@@ -5,7 +5,7 @@ Nothing here retries. A failure ends the attempt at a restore point, and the nex
 
 import asyncio
 from collections.abc import Coroutine, Iterable, Mapping, Sequence
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 
@@ -27,8 +27,6 @@ NOT_COPIED: Final = frozenset({BACKUPS, REMOTE_LOG_METADATA})
 METADATA_BROKERS: Final = 3
 METADATA_SECONDS: Final = 10.0
 PARTITIONS_PER_REQUEST: Final = 1_000
-
-T = TypeVar("T")
 
 
 class TryAgain(Exception):
@@ -103,7 +101,7 @@ class Source:
             async with asyncio.timeout(METADATA_SECONDS):
                 peer = await self.cluster.peer(node_id)
                 response: MetadataResponse = await peer.request(ApiKey.METADATA, MetadataRequest(topics=None))
-        except (ConnectionError, TimeoutError):
+        except ConnectionError, TimeoutError:
             return None
         return None if response.error_code else response
 
@@ -196,7 +194,7 @@ def is_denied(error: KafkaError) -> bool:
     return error.code.name.endswith("_AUTHORIZATION_FAILED")
 
 
-async def all_of(calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
+async def all_of[T](calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run the calls concurrently. The first error cancels the others, and is raised as it is."""
     # No TaskGroup: after an error, that of Python 3.11 leaves the caller marked as cancelled. A surrounding
     # ``asyncio.timeout`` then ends with CancelledError instead of TimeoutError.

@@ -56,7 +56,7 @@ def _only_drops(state: bytes) -> bytes | None:
     """Return a status with the dropped records of a state, which the restored result lacks too; None if it has none."""
     try:
         health = msgspec.json.decode(state, type=Status).health
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None
     if not (health and health.dropped):
         return None

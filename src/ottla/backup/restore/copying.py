@@ -97,7 +97,7 @@ class Copier(Struct, frozen=True, kw_only=True):
 
     def _read(
         self, copies: Mapping[int, PartitionCopy], ends: Mapping[int, int], is_done: Callable[[int], bool]
-    ) -> AsyncGenerator[tuple[Slice, memoryview], None]:
+    ) -> AsyncGenerator[tuple[Slice, memoryview]]:
         """Read what the logs lack below ``ends``, in the order of the chunks. All arguments are by log id."""
 
         def slices_of(log_id: int) -> Iterator[Slice]:

@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client._internal import Cluster, is_retriable
 from ottla.model import TopicPartition
@@ -13,10 +13,8 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 RETRY_SECONDS: Final = 120.0
 
-T = TypeVar("T")
 
-
-async def retried(cluster: Cluster, topic: str, request: Callable[[], Awaitable[T]]) -> T:
+async def retried[T](cluster: Cluster, topic: str, request: Callable[[], Awaitable[T]]) -> T:
     """Return the result of ``request``. After a retriable error it is repeated, with new metadata."""
     loop = asyncio.get_running_loop()
     deadline = loop.time() + RETRY_SECONDS

@@ -40,7 +40,7 @@ class Source(Struct, frozen=True, kw_only=True):
     erasures: Mapping[TopicPartition, Erasures]
     schemas_topic: str | None
 
-    async def batches(self, partition: TopicPartition) -> AsyncGenerator[Batch, None]:
+    async def batches(self, partition: TopicPartition) -> AsyncGenerator[Batch]:
         """Yield the committed records of a partition in order, without erased ones. Use it with ``aclosing``.
 
         The tombstone of an erasure is left out too: it would keep the key in the new topic forever.

@@ -1,7 +1,7 @@
 """Requests to change the expiry of a delegation token: the steps that renewing and expiring have in common."""
 
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeAlias
+from typing import Any
 
 from msgspec import Struct
 
@@ -12,7 +12,7 @@ from ottla.metadata.image import ClusterImage
 from ottla.metadata.security.delegation_tokens import TokenChange, TokenSettings
 from ottla.wire.errors import KafkaError
 
-Decide: TypeAlias = Callable[[ClusterImage, TokenSettings, TokenChange, int], MetadataDecision]
+type Decide = Callable[[ClusterImage, TokenSettings, TokenChange, int], MetadataDecision]
 
 
 class TokenChanges(Struct, frozen=True, kw_only=True):

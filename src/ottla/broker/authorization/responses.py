@@ -1,15 +1,13 @@
 """The steps that rules have in common: refuse a request or some of its items."""
 
 from collections.abc import Callable, Iterable
-from typing import Any, Protocol, TypeAlias, TypeVar
+from typing import Any, Protocol
 
 from msgspec.structs import replace
 
 from ottla.broker.authorization.access import Access, Denial
 from ottla.broker.server.results import amend
 from ottla.wire.apis import API_SPECS
-
-ItemT = TypeVar("ItemT")
 
 
 class Handle(Protocol):
@@ -18,7 +16,7 @@ class Handle(Protocol):
     def __call__(self, request: Any, /, permits_topic: Callable[[str], bool] | None = None) -> Any: ...
 
 
-Rule: TypeAlias = Callable[[Access, Any, Handle], Any]
+type Rule = Callable[[Access, Any, Handle], Any]
 
 
 def response_to(request: Any, **fields: Any) -> Any:
@@ -61,7 +59,7 @@ def refuse_items(request: Any, handle: Handle, fields: tuple[str, str], refusal:
     return amend(handle(replace(request, **{items_field: allowed})), merge)
 
 
-def split(
+def split[ItemT](
     items: Iterable[ItemT], check: Callable[[ItemT], Denial | None]
 ) -> tuple[list[ItemT], list[tuple[ItemT, Denial]]]:
     """Return the allowed items, and the denied ones with their errors."""

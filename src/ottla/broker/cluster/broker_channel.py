@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Mapping
-from typing import TYPE_CHECKING, Any, Generic, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ottla.metadata.image import ClusterImage
 from ottla.runtime.futures import settle
@@ -12,10 +12,6 @@ from ottla.wire.codec import Message
 
 if TYPE_CHECKING:
     from ottla.broker.cluster.node_connections import NodeConnections, NodeLogin
-
-KeyT = TypeVar("KeyT", bound=Hashable)
-ItemT = TypeVar("ItemT")
-AnswerT = TypeVar("AnswerT")
 
 
 class BrokerChannel:
@@ -70,7 +66,7 @@ class BrokerChannel:
             self._connections.close()
 
 
-class Rounds(Generic[KeyT, ItemT, AnswerT]):
+class Rounds[KeyT: Hashable, ItemT, AnswerT]:
     """Items that are sent to one broker in rounds: one request at a time, with the items that were added meanwhile.
 
     A round has one item of each key. Further items of that key wait for the next round.

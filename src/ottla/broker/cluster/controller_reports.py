@@ -7,7 +7,7 @@ sent. If the controller cannot be reached, the reports are sent again.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable, Sequence
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from ottla.runtime.logging import get_logger
 from ottla.runtime.supervisor import Supervisor
@@ -17,11 +17,8 @@ log = get_logger(__name__)
 
 RETRY_SECONDS: Final = 0.5
 
-KeyT = TypeVar("KeyT", bound=Hashable)
-ReportT = TypeVar("ReportT")
 
-
-class ControllerReports(Generic[KeyT, ReportT]):
+class ControllerReports[KeyT: Hashable, ReportT]:
     """Reports of one kind, which ``name`` names in the log."""
 
     def __init__(

@@ -8,7 +8,7 @@ controller together. A resource that occurs twice is refused both times.
 import re
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from typing import Any, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec import Struct
 
@@ -82,12 +82,7 @@ def node_id_in(name: str) -> int | None:
     return int(name) if re.fullmatch(r"[+-]?[0-9]{1,10}", name) else None
 
 
-RequestedT = TypeVar("RequestedT", bound=Resource)
-Answer = TypeVar("Answer", bound=ResourceResponse)
-ChangeT = TypeVar("ChangeT")
-
-
-async def change_configs(
+async def change_configs[RequestedT: Resource, ChangeT, Answer: ResourceResponse](
     resources: Sequence[RequestedT],
     prepare: Callable[[RequestedT], ChangeT | None],
     submit: Callable[[list[tuple[ConfigResource, ChangeT]]], Awaitable[Any]],
@@ -124,7 +119,7 @@ async def change_configs(
     ]
 
 
-async def _decided(
+async def _decided[ChangeT](
     submit: Callable[[list[tuple[ConfigResource, ChangeT]]], Awaitable[Any]],
     changes: list[tuple[ConfigResource, ChangeT]],
 ) -> list[Problem | None]:

@@ -7,19 +7,17 @@ commands that gather while an earlier batch is being flushed could not have join
 
 import asyncio
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from ottla.model import Decision
 from ottla.runtime.turn import of_running_loop
-
-RecordT = TypeVar("RecordT")
 
 ADAPTIVE_LINGER: Final = -1
 ADAPTIVE_SECONDS_MAX: Final = 0.005
 """Commands gather at most this long while earlier ones are not acknowledged, because a replica may be slow."""
 
 
-class CommandBatch(Generic[RecordT]):
+class CommandBatch[RecordT]:
     """The gathered decisions of one driver with their tokens. Used only on the event loop.
 
     ``linger_ms`` has the values of ``group.coordinator.append.linger.ms``. -1: gather until the end of the present

@@ -8,7 +8,7 @@ the topic.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator, Mapping
-from typing import Generic, Protocol, TypeVar
+from typing import Any, Protocol
 
 from msgspec import Struct
 
@@ -28,8 +28,6 @@ CREATION_SECONDS_MAX = 10.0
 CreateTopic = Callable[[str], Awaitable[None]]
 """Creates an internal topic by its name. Raises ``KafkaError``; TOPIC_ALREADY_EXISTS is ignored."""
 
-DriverT = TypeVar("DriverT", bound=MachineDriver)  # type: ignore[type-arg]  # bound by any machine
-
 
 class LedPartitions(Protocol):
     """The partitions of this broker."""
@@ -39,7 +37,7 @@ class LedPartitions(Protocol):
     def lacked_space(self, key: TopicPartition, /) -> bool: ...
 
 
-class Coordinators(Protocol[DriverT]):
+class Coordinators[DriverT: MachineDriver[Any, Any]](Protocol):
     """One kind of coordinator. It makes the machine for a partition that this broker leads."""
 
     def new_driver(self, partition: DrivenPartition, leader_epoch: int, /) -> DriverT: ...
@@ -53,14 +51,14 @@ class Coordinators(Protocol[DriverT]):
         ...
 
 
-class Led(Struct, Generic[DriverT], kw_only=True):
+class Led[DriverT: MachineDriver[Any, Any]](Struct, kw_only=True):
     """A partition that this broker leads."""
 
     epoch: int
     driver: DriverT
 
 
-class CoordinatorTopic(Generic[DriverT]):
+class CoordinatorTopic[DriverT: MachineDriver[Any, Any]]:
     """One internal topic, its creation and its leadership."""
 
     def __init__(

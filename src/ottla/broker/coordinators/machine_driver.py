@@ -22,7 +22,7 @@ import asyncio
 from collections.abc import Callable, Iterable, Sequence
 from enum import Enum
 from itertools import chain
-from typing import Generic, NamedTuple, Protocol, TypeVar
+from typing import Any, NamedTuple, Protocol
 
 from ottla.broker.coordinators.command_batch import ADAPTIVE_LINGER, CommandBatch
 from ottla.broker.coordinators.pending_responses import Answers, PendingResponses
@@ -49,10 +49,8 @@ LOAD_SLICE_SECONDS = 0.01
 """A replay runs this long before other callbacks of the event loop get a turn."""
 TIMER_SECONDS_MAX = 3600.0
 
-RecordT = TypeVar("RecordT")
 
-
-class DrivenMachine(Protocol[RecordT]):
+class DrivenMachine[RecordT](Protocol):
     """The methods of a machine that its driver calls, besides the commands."""
 
     def apply(self, record: RecordT, offset: int, /) -> None: ...
@@ -103,7 +101,7 @@ MarkerErrors = dict[TopicPartition, ErrorCode]
 """The result of writing a marker, for each partition."""
 
 
-class MachineCodec(Protocol[RecordT]):
+class MachineCodec[RecordT](Protocol):
     """Converts a machine's records to keys and values and back. ``decode`` returns None for unknown records."""
 
     def encode(self, record: RecordT, /) -> tuple[bytes, bytes | None]: ...
@@ -167,13 +165,11 @@ class DriverState(Enum):
     CLOSED = "closed"
 
 
-MachineT = TypeVar("MachineT", bound=DrivenMachine)  # type: ignore[type-arg]  # bound by any record type
-
-Command = Callable[[MachineT, int, int], Decision[RecordT, object]]
+type Command[MachineT: DrivenMachine[Any], RecordT] = Callable[[MachineT, int, int], Decision[RecordT, object]]
 """Arguments: machine, steady clock in milliseconds, token for a later answer."""
 
 
-class MachineDriver(Generic[MachineT, RecordT]):
+class MachineDriver[MachineT: DrivenMachine[Any], RecordT]:
     """One machine on one partition, while this broker is the leader."""
 
     def __init__(

@@ -5,12 +5,10 @@ after the wall clock has jumped.
 """
 
 from functools import cache
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
-
-RecordT = TypeVar("RecordT")
 
 _PAST_TIMES: Final = frozenset(
     ("assignment_timestamp", "commit_timestamp", "state_timestamp", "timestamp_ms", "updated_ms", "started_ms")
@@ -18,7 +16,7 @@ _PAST_TIMES: Final = frozenset(
 _EXPIRY: Final = "expire_timestamp"
 
 
-def move_record(record: RecordT, by_ms: int, latest_ms: int | None = None) -> RecordT:
+def move_record[RecordT](record: RecordT, by_ms: int, latest_ms: int | None = None) -> RecordT:
     """Return ``record`` with its times moved by ``by_ms``, but not beyond ``latest_ms``."""
     value = getattr(record, "value", None)
     moved = move_times(value, by_ms, latest_ms)

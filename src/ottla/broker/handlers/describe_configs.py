@@ -12,7 +12,6 @@ Versions:
 """
 
 from collections.abc import Callable, Hashable, Mapping, Sequence
-from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -44,7 +43,7 @@ from ottla.wire.messages.describe_configs_response import (
 
 KNOWN_TYPES = frozenset(int(resource_type) for resource_type in ResourceType)
 
-_Described: TypeAlias = dict[tuple[Hashable, frozenset[str]], list[DescribeConfigsResourceResult]]
+type _Described = dict[tuple[Hashable, frozenset[str]], list[DescribeConfigsResourceResult]]
 """The results of one request by configuration and requested keys. Tools ask for thousands of mostly equal topics."""
 
 

@@ -18,7 +18,7 @@ Deviations:
 
 import asyncio
 from collections.abc import Callable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -47,7 +47,7 @@ from ottla.wire.share_losses import asks_losses, encode_losses
 FIRST_LAG_VERSION: Final = 1
 UNREAD: Final = StateSummary(state_epoch=0, leader_epoch=0, start_offset=0, delivery_complete_count=0)
 
-_Wanted: TypeAlias = Sequence[tuple[Uuid, str, Sequence[int]]]
+type _Wanted = Sequence[tuple[Uuid, str, Sequence[int]]]
 """Topic id (zero if the topic does not exist), name and partitions."""
 
 

@@ -26,7 +26,6 @@ Versions:
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
-from typing import TypeAlias
 
 from msgspec import Struct, field
 
@@ -61,9 +60,9 @@ CONSUMER = -1
 DEBUG_CONSUMER = -2
 MIN_VERSION_OF = {MAX_TIMESTAMP: 7, EARLIEST_LOCAL: 8, LATEST_TIERED: 9, EARLIEST_PENDING_UPLOAD: 11}
 
-RemoteLookUp: TypeAlias = Callable[[Partition, int, int, int], Awaitable[TimestampOffset | None]]
+type RemoteLookUp = Callable[[Partition, int, int, int], Awaitable[TimestampOffset | None]]
 """Gets a tiered partition, a timestamp, the first offset that must not be found, and the request's timeout."""
-RemoteResults: TypeAlias = Mapping[Partition, TimestampOffset | BaseException | None]
+type RemoteResults = Mapping[Partition, TimestampOffset | BaseException | None]
 
 
 class ListOffsetsHandler(Struct, frozen=True, kw_only=True):

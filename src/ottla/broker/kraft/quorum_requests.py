@@ -2,7 +2,7 @@
 refusal."""
 
 from collections.abc import Mapping, Sequence
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 from ottla.model import Uuid
 from ottla.quorum.effects import Refusal
@@ -25,17 +25,15 @@ ERROR_OF: Final[Mapping[Refusal | None, ErrorCode]] = {
     Refusal.VOTER_NOT_FOUND: ErrorCode.VOTER_NOT_FOUND,
 }
 
-PartitionT_co = TypeVar("PartitionT_co", covariant=True)
 
-
-class TopicOf(Protocol[PartitionT_co]):
+class TopicOf[PartitionT](Protocol):
     """A topic of a request of the quorum."""
 
     @property
     def topic_name(self) -> str: ...
 
     @property
-    def partitions(self) -> Sequence[PartitionT_co]: ...
+    def partitions(self) -> Sequence[PartitionT]: ...
 
 
 def check_cluster(own: str, given: str | None) -> None:
@@ -51,7 +49,7 @@ def check_voter(own: Voter, node_id: int, directory_id: Uuid) -> None:
         raise KafkaError(ErrorCode.INVALID_VOTER_KEY, f"This is the voter {own}, not {asked}.")
 
 
-def only_partition(topics: Sequence[TopicOf[PartitionT_co]]) -> PartitionT_co:
+def only_partition[PartitionT](topics: Sequence[TopicOf[PartitionT]]) -> PartitionT:
     """Return the partition of the metadata log. Raises ``KafkaError(INVALID_REQUEST)`` for any other request."""
     if len(topics) == 1 and topics[0].topic_name == TOPIC and len(topics[0].partitions) == 1:
         partition = topics[0].partitions[0]

@@ -23,7 +23,7 @@ import errno
 from collections.abc import AsyncGenerator, Callable
 from contextlib import aclosing
 from functools import partial
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -54,7 +54,7 @@ MAP_ENTRY_BYTES: Final = 160
 DEATH_BACKOFF_S: Final = 1.0
 
 
-MakeJob: TypeAlias = Callable[[CleanerConfig, int], CleaningJob]
+type MakeJob = Callable[[CleanerConfig, int], CleaningJob]
 """Takes the settings and the time. It is called when the segments are durable, and can no longer change."""
 
 
@@ -308,7 +308,7 @@ class LogCleaner:
 
     async def _swapped(
         self, held: Log, cleaning: Cleaning, worker: CleanerWorker, order: CleaningOrder
-    ) -> AsyncGenerator[Cleaned | Finished | Failed, None]:
+    ) -> AsyncGenerator[Cleaned | Finished | Failed]:
         """Yield the worker's replies. A cleaned segment is in place before its reply is yielded."""
         async with aclosing(worker.clean(order)) as replies:
             async for reply in replies:

@@ -31,7 +31,7 @@ class CleanerWorker:
         self._child: ConnectedChild | None = None
         self._decoder: msgspec.json.Decoder[Reply] = msgspec.json.Decoder(Reply)
 
-    async def clean(self, order: CleaningOrder) -> AsyncGenerator[Cleaned | Finished | Failed, None]:
+    async def clean(self, order: CleaningOrder) -> AsyncGenerator[Cleaned | Finished | Failed]:
         """Clean a log and yield the replies of the process. After a ``Cleaned`` it continues when the next reply is
         requested.
 
@@ -58,7 +58,7 @@ class CleanerWorker:
     async def _next_reply(self, child: ConnectedChild) -> Reply:
         try:
             line = await child.reader.readuntil(b"\n")
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             self.close()
             raise CleanerDied(f"the cleaner process ended with {child.process.returncode}") from None
         return self._decoder.decode(line)

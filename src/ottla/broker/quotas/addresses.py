@@ -23,6 +23,6 @@ async def resolve(name: str) -> list[str]:
     try:
         async with asyncio.timeout(LOOKUP_SECONDS):
             found = await asyncio.get_running_loop().getaddrinfo(name, None, type=socket.SOCK_STREAM)
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return []
     return [str(socket_address[0]) for *_, socket_address in found]

@@ -1,7 +1,7 @@
 """The rules that a log's configuration sets for appended batches."""
 
 from collections.abc import Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -17,7 +17,7 @@ from ottla.storage.log import Log
 from ottla.transactions.postponed import PostponedBatches
 from ottla.wire.errors import ErrorCode, KafkaError
 
-Headers: TypeAlias = Sequence[tuple[int, BatchHeader]]
+type Headers = Sequence[tuple[int, BatchHeader]]
 """The position and the header of each batch in a buffer."""
 MARKER_BYTES: Final = 78
 """The size of the batch that ends a transaction."""

@@ -61,7 +61,7 @@ class Decoders:
             child.writer.write(encode_message(order))
             length = await child.reader.readexactly(LENGTH_BYTES)
             reply = await child.reader.readexactly(int.from_bytes(length))
-        except (asyncio.IncompleteReadError, ConnectionError):
+        except asyncio.IncompleteReadError, ConnectionError:
             raise self._explain(child.kill()) from None
         except BaseException:
             child.kill()

@@ -9,7 +9,7 @@ import threading
 from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from msgspec import Struct
 
@@ -29,7 +29,6 @@ log = get_logger(__name__)
 
 THREADS_MAX: Final = 4
 PROBE_SECONDS: Final = 1.0
-T = TypeVar("T")
 
 
 class Scope(Struct, frozen=True, kw_only=True):
@@ -80,7 +79,7 @@ class Registry:
     def _slow_at(self) -> float:
         return max(self._loop.time() + self._settings.wait_seconds, self._starts_until)
 
-    async def _call(self, request: Callable[[], T]) -> T:
+    async def _call[T](self, request: Callable[[], T]) -> T:
         if self._settings.registry is None:
             raise self._failed(f"this broker has no {SCHEMA_REGISTRY_URL}", "start it with a schema registry")
         async with self._threads:
@@ -138,7 +137,7 @@ def _reason(error: Exception) -> str:
     return "the schema registry is unavailable"
 
 
-def _in_daemon_thread(call: Callable[[], T]) -> "asyncio.Future[T]":
+def _in_daemon_thread[T](call: Callable[[], T]) -> "asyncio.Future[T]":
     """Run a call outside the loop's executor, where a registry that hangs would delay disk work and the shutdown."""
     loop = asyncio.get_running_loop()
     future: asyncio.Future[T] = loop.create_future()

@@ -8,7 +8,7 @@ import asyncio
 from collections import OrderedDict
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias, TypeVar, cast
+from typing import Any, Final, cast
 
 from ottla.broker.tiered.parts import ConcurrencyLimit, Quota, TieredParts
 from ottla.records.crc import crc32c
@@ -24,9 +24,8 @@ PARALLEL_BLOCKS_MIN: Final = 4
 DAMAGED_MAX: Final = 20
 ENTRY_OVERHEAD_BYTES: Final = 1024
 
-T = TypeVar("T")
-_Span: TypeAlias = tuple[int, int]
-_Range: TypeAlias = tuple[str, _Span | None]
+type _Span = tuple[int, int]
+type _Range = tuple[str, _Span | None]
 """The key of an object, and the start and end of its bytes or None for all."""
 
 
@@ -102,7 +101,7 @@ class Downloads:
     def _has(self, wanted: _Range) -> bool:
         return wanted in self._cached or wanted in self._running
 
-    async def _get(self, wanted: _Range, parse: Callable[[memoryview], T]) -> T:
+    async def _get[T](self, wanted: _Range, parse: Callable[[memoryview], T]) -> T:
         if wanted in self._cached:
             self._cached.move_to_end(wanted)
             return cast("T", self._cached[wanted][0])

@@ -9,7 +9,7 @@ larger than the cache, unless single batches are.
 
 import asyncio
 from contextlib import suppress
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -34,7 +34,7 @@ READ_AHEAD_BYTES: Final = 8 * CHUNK_BYTES
 UNCLAIMED_SECONDS: Final = 5.0
 """A result that no fetch has taken for this long makes room for other reads."""
 
-_Key: TypeAlias = tuple[Partition, int, int]
+type _Key = tuple[Partition, int, int]
 """A partition, its leader epoch and an offset."""
 
 

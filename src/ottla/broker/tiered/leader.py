@@ -378,7 +378,7 @@ class TieredLeader:
         try:
             data = await self._parts.shared.bucket.get_async(descriptor_key(self._id))
             return decode_document(data, PartitionDescriptor).log_start_offset
-        except (ObjectNotFoundError, ValueError):
+        except ObjectNotFoundError, ValueError:
             return 0
 
     def _continue_at(self, end: int, history: RemoteHistory) -> None:

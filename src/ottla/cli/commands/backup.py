@@ -2,6 +2,7 @@
 
 import functools
 import time
+from collections.abc import Callable
 from contextlib import closing
 from typing import TYPE_CHECKING, Any, Final
 
@@ -13,7 +14,6 @@ from ottla.backup.rows import PointRow, TopicsReport, Verdict, point_rows
 from ottla.cli.connection import Connection, key_values, run_client
 from ottla.cli.options import (
     HELP_NAMES,
-    CommandT,
     Failure,
     Number,
     byte_rate,
@@ -79,7 +79,7 @@ def _key(option: str, file: str | None, config: str | None) -> bytes | None:
         raise click.UsageError(f"{option}-{'config' if file is None else 'file'}: {error}") from None
 
 
-def store_options(function: CommandT) -> CommandT:
+def store_options[CommandT: Callable[..., Any]](function: CommandT) -> CommandT:
     """``URL``, and the options for its store and its key: the parameter ``location`` of the command."""
 
     @click.argument("url")
@@ -114,7 +114,7 @@ def store_options(function: CommandT) -> CommandT:
     return located  # type: ignore[return-value]
 
 
-def keep_options(function: CommandT) -> CommandT:
+def keep_options[CommandT: Callable[..., Any]](function: CommandT) -> CommandT:
     """The rules for the restore points that stay: the parameter ``keep`` of the command."""
 
     @click.option("--keep", "newest", type=Number(1), help="Keep this many of the newest restore points.")

@@ -2,7 +2,7 @@
 
 from collections.abc import Callable
 from pathlib import Path
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 import click
 
@@ -21,8 +21,6 @@ from ottla.cli.profiles import (
     user_file,
     write,
 )
-
-T = TypeVar("T")
 
 COLUMNS: Final = (
     Column("NAME", lambda row: ("* " if row.current else "  ") + row.name),
@@ -152,7 +150,7 @@ class _ProfileFile(NamedTuple):
         write(self.path, Profiles(current=current, profiles=profiles))
 
 
-def _guard(act: Callable[[], T]) -> T:
+def _guard[T](act: Callable[[], T]) -> T:
     try:
         return act()
     except ProfileError as error:

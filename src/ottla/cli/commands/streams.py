@@ -2,7 +2,7 @@
 
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import TYPE_CHECKING, Final, Literal
+from typing import TYPE_CHECKING, Any, Final, Literal
 
 import click
 
@@ -10,7 +10,6 @@ from ottla.cli.commands.group import SEEKS, watch_option, watching, with_admin
 from ottla.cli.connection import Connection, run_client
 from ottla.cli.options import (
     HELP_NAMES,
-    CommandT,
     Failure,
     Number,
     complete_group,
@@ -110,7 +109,7 @@ def describe(name: str, *, watch: float | None, connection: Connection, output: 
     run_client(watching(connection, look, watch))
 
 
-def _topics_option(flag: str, name: str, text: str) -> Callable[[CommandT], CommandT]:
+def _topics_option[CommandT: Callable[..., Any]](flag: str, name: str, text: str) -> Callable[[CommandT], CommandT]:
     return click.option(
         flag, name, multiple=True, metavar="TOPIC", shell_complete=complete_topic, help=f"{text}; repeatable."
     )

@@ -197,7 +197,7 @@ async def _acls(connection: Connection) -> "ClusterAcls":
     try:
         async with connection.admin() as admin:
             return await load_acls(admin)
-    except (KafkaError, ConnectionError):
+    except KafkaError, ConnectionError:
         return ClusterAcls(acls=[], super_users=None, allow_if_no_acl=None)
 
 

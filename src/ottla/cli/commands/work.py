@@ -9,7 +9,6 @@ import click
 from ottla.cli.connection import Connection
 from ottla.cli.options import (
     HELP_NAMES,
-    CommandT,
     Number,
     complete_group,
     complete_topic,
@@ -28,7 +27,7 @@ Examples:
 """
 
 
-def _duration_option(flag: str, text: str) -> Callable[[CommandT], CommandT]:
+def _duration_option[CommandT: Callable[..., Any]](flag: str, text: str) -> Callable[[CommandT], CommandT]:
     """Return the option of an argument of ``ShareConsumer.run``, which has the default."""
     name = f"{flag.removeprefix('--').replace('-', '_')}_ms"
     return click.option(flag, name, callback=duration_ms, metavar="DURATION", help=text)

@@ -97,7 +97,7 @@ class ConnectClient:
             raise _WORKER.failure(self._http.url, error) from None
         try:
             reason = str(msgspec.json.decode(refusal.body)["message"])
-        except (msgspec.DecodeError, KeyError, TypeError):
+        except msgspec.DecodeError, KeyError, TypeError:
             reason = f"{self._http.url} answers {refusal.status_text}"
         if refusal.status == HTTPStatus.NOT_FOUND and not reason.startswith("Connector "):
             reason += ": verify needs an Ottla worker"
@@ -121,7 +121,7 @@ class ConnectClient:
             answer = msgspec.json.decode(response.body or b"null")
             if not response.ok:
                 raise Failure(str(answer["message"]))
-        except (msgspec.DecodeError, KeyError, TypeError):
+        except msgspec.DecodeError, KeyError, TypeError:
             raise Failure(f"{self._http.url} is not a Connect worker: it answers {response.status_text}") from None
         return answer
 

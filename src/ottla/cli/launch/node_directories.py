@@ -135,7 +135,7 @@ def _read_voters(data: Path) -> list[int]:
     try:
         state = json.loads((data / str(CLUSTER_METADATA) / QUORUM_STATE).read_bytes())
         return [voter["voterId"] for voter in state["currentVoters"]]
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return []
 
 
@@ -144,7 +144,7 @@ def _has_changeable_voters(data: Path) -> bool:
     try:
         state = json.loads((data / str(CLUSTER_METADATA) / QUORUM_STATE).read_bytes())
         return int(state["data_version"]) > 0
-    except (OSError, ValueError, KeyError, TypeError):
+    except OSError, ValueError, KeyError, TypeError:
         return False
 
 

@@ -2,13 +2,12 @@
 
 from collections.abc import Iterable, Mapping
 from enum import IntEnum, auto
-from typing import Final, Generic, Literal, TypeVar
+from typing import Final, Literal
 
 from msgspec import Struct, field
 
 from ottla.cli.manifest.model import Settings
 
-T_co = TypeVar("T_co", covariant=True)
 Action = Literal["create", "update", "recompute", "delete"]
 SettingChanges = Mapping[str, str | None]
 """New values by name. ``None`` resets a setting."""
@@ -43,14 +42,14 @@ class Phase(IntEnum):
     OLD_ACLS = auto()
 
 
-class Change(Struct, Generic[T_co], frozen=True, kw_only=True):
+class Change[T](Struct, frozen=True, kw_only=True):
     """One step of a plan. ``request`` has what is sent, and may hold secrets; all other fields may be shown."""
 
     phase: Phase
     action: Action
     kind: str
     name: str
-    request: T_co
+    request: T
     details: tuple[str, ...] = ()
     losses: tuple[str, ...] = ()
     """Sentences. A change with a loss is made only with the user's consent."""

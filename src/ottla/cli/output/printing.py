@@ -135,7 +135,7 @@ def moment(milliseconds: int | None) -> str | None:
 
     try:
         return datetime.fromtimestamp(milliseconds / 1000, UTC).isoformat(timespec="milliseconds")[:-6] + "Z"
-    except (ValueError, OverflowError, OSError):
+    except ValueError, OverflowError, OSError:
         return str(milliseconds)
 
 

@@ -34,7 +34,7 @@ class IndexedKey:
 
     async def records(
         self, ranges: Mapping[TopicPartition, range], *, latest_suffices: bool
-    ) -> AsyncGenerator[Sequence[Record], None]:
+    ) -> AsyncGenerator[Sequence[Record]]:
         """Yield lists of one partition's records, among which are all that have the key."""
         for (topic, partition), offsets in ranges.items():
             lookup = self._lookups[topic]

@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Callable
-from typing import Final, TypeVar
+from typing import Final
 
 import click
 from msgspec import Struct
@@ -36,14 +36,13 @@ class ProduceOptions(Struct, frozen=True, kw_only=True):
     delay_ms: int | None = None
 
 
-T = TypeVar("T")
 Parsed = tuple[bytes | None, bytes | None, tuple[Header, ...], int | None, int | None]
 """Key, value, headers, partition, timestamp."""
 Parse = Callable[[bytes], Parsed | None]
 """Parses a line; returns ``None`` for a blank line without a record. Raises ``ValueError`` for a wrong format."""
 
 
-def read_chunk(chunk: Chunk, parse: Callable[[bytes], T | None]) -> dict[int, T]:
+def read_chunk[T](chunk: Chunk, parse: Callable[[bytes], T | None]) -> dict[int, T]:
     """Return the results of ``parse`` by line number, without blank lines. Raises ``Failure`` for a wrong line."""
     records = {}
     for number, line in enumerate(chunk.lines, chunk.number + 1):

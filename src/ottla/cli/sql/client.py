@@ -124,5 +124,5 @@ class SqlClient:
     def _rejection(self, response: Response) -> StatementError:
         try:
             return StatementError(str(msgspec.json.decode(response.body)["message"]))
-        except (msgspec.DecodeError, KeyError, TypeError):
+        except msgspec.DecodeError, KeyError, TypeError:
             return StatementError(f"{self.address} answers {response.status_text}")

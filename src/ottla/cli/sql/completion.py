@@ -115,7 +115,7 @@ class SqlCompleter(Completer):
         if statement not in listings:
             try:
                 listings[statement] = self._client.run(statement, {}, {})[0][field]
-            except (Failure, LookupError):
+            except Failure, LookupError:
                 return []
         return listings[statement]
 

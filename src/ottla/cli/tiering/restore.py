@@ -9,7 +9,7 @@ import asyncio
 import time
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -36,8 +36,6 @@ from ottla.wire.tiering_status import TieringStatus
 
 WAIT_SECONDS: Final = 120
 POLL_SECONDS: Final = 0.1
-
-T = TypeVar("T")
 
 
 async def broker_settings(admin: Admin, names: Sequence[str]) -> dict[str, str]:
@@ -179,7 +177,7 @@ class Restore(Struct, frozen=True, kw_only=True):
             await receipt
 
 
-async def _wait_for(look: Callable[[], Awaitable[T | None]], subject: str) -> T:
+async def _wait_for[T](look: Callable[[], Awaitable[T | None]], subject: str) -> T:
     deadline = time.monotonic() + WAIT_SECONDS
     while not (found := await look()):
         if time.monotonic() > deadline:

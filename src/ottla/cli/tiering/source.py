@@ -4,7 +4,7 @@ import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from itertools import chain, compress
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
 
@@ -16,7 +16,7 @@ from ottla.model.incoming_replicas import THROTTLED_REPLICAS
 from ottla.operations.errors import OperationError, Warn
 from ottla.operations.findings import shown_names
 from ottla.records.crc import crc32c
-from ottla.records.documents import DocumentT, decode_document
+from ottla.records.documents import decode_document
 from ottla.runtime.buckets.bucket import AsyncBucket
 from ottla.runtime.object_store import ObjectNotFoundError
 from ottla.tiering.histories import (
@@ -42,9 +42,6 @@ from ottla.tiering.layout import (
 from ottla.tiering.restore import RestoredLog, plan_restore
 
 REQUESTS_IN_FLIGHT: Final = 16
-
-T = TypeVar("T")
-ItemT = TypeVar("ItemT")
 
 
 class StoredTopic(Struct, frozen=True, kw_only=True):
@@ -233,7 +230,7 @@ class Source(Struct, frozen=True, kw_only=True):
                 return f"{log} is corrupt: the chunk at position {position} has a wrong checksum"
         return None
 
-    async def _documents(self, keys: Sequence[str], kind: type[DocumentT]) -> list[DocumentT]:
+    async def _documents[DocumentT: Struct](self, keys: Sequence[str], kind: type[DocumentT]) -> list[DocumentT]:
         async def read(key: str) -> DocumentT:
             try:
                 return decode_document(await self.bucket.get_async(key), kind)
@@ -263,14 +260,14 @@ def _listed(choices: Mapping[str, Sequence[Manifest]]) -> str:
     return ", ".join(text for _, text in sorted(rows, reverse=True))
 
 
-async def in_batches(request: Callable[[ItemT], Awaitable[T]], items: Sequence[ItemT]) -> list[T]:
+async def in_batches[ItemT, T](request: Callable[[ItemT], Awaitable[T]], items: Sequence[ItemT]) -> list[T]:
     results: list[T] = []
     for start in range(0, len(items), REQUESTS_IN_FLIGHT):
         results += await gather_all(map(request, items[start : start + REQUESTS_IN_FLIGHT]))
     return results
 
 
-async def gather_all(requests: Iterable[Awaitable[T]]) -> list[T]:
+async def gather_all[T](requests: Iterable[Awaitable[T]]) -> list[T]:
     """Return all results. The first error is raised only when no request is running any more."""
     results = []
     for outcome in await asyncio.gather(*requests, return_exceptions=True):

@@ -164,7 +164,7 @@ class _Child:
             await asyncio.get_running_loop().sock_sendall(self._channel, encode(message))
             (length,) = LENGTH.unpack(await self._receive(LENGTH.size))
             answer: Raised | None = pickle.loads(await self._receive(length))  # noqa: S301 - from our own child
-        except (EOFError, ConnectionError):
+        except EOFError, ConnectionError:
             await self._wait_for_exit()
             self.kill()
             raise ChildProcessError(f"the handler's process {_ending(self._process.returncode)}") from None

@@ -448,7 +448,7 @@ def decode_assignment(data: bytes) -> tuple[TopicPartition, ...]:
             numbers = struct.unpack_from(f">{count}i", data, position + 4)
             position += 4 + 4 * count
             partitions += [TopicPartition(name, number) for number in numbers]
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return ()
     return tuple(partitions)
 

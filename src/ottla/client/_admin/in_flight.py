@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import Callable, Iterable, Mapping
 from contextlib import suppress
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client._admin.routing import by_topic
 from ottla.client._cluster.cluster import Cluster
@@ -19,7 +19,6 @@ from ottla.wire.messages.describe_share_group_offsets_request import (
 )
 
 LEADER_SECONDS: Final = 5.0
-T = TypeVar("T")
 
 
 async def records_in_flight(
@@ -50,7 +49,7 @@ async def leader_tags(
     return await _ask_leader(leader, partitions_by_group, lambda tags: tags)
 
 
-async def _ask_leaders(
+async def _ask_leaders[T](
     cluster: Cluster, group_id: str, partitions: Iterable[TopicPartition], decode: Callable[[Tags], T | None]
 ) -> dict[TopicPartition, T]:
     wanted = set(partitions)
@@ -71,7 +70,7 @@ async def _ask_leaders(
     return found
 
 
-async def _ask_leader(
+async def _ask_leader[T](
     leader: Peer, partitions_by_group: Mapping[str, Iterable[TopicPartition]], decode: Callable[[Tags], T | None]
 ) -> dict[str, dict[TopicPartition, T]]:
     groups = [

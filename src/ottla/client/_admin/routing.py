@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.client._cluster.cluster import REPEATABLE, Cluster, is_broken_connection
 from ottla.client._cluster.retry import Retries
@@ -13,9 +13,6 @@ from ottla.wire.apis import ApiKey
 from ottla.wire.codec import Message
 from ottla.wire.errors import ErrorCode, KafkaError
 
-K = TypeVar("K")
-T = TypeVar("T")
-
 TIMEOUT_MS = 30_000
 READ_ONLY = REPEATABLE | {ApiKey.DESCRIBE_LOG_DIRS, ApiKey.LIST_GROUPS, ApiKey.LIST_TRANSACTIONS}
 
@@ -23,7 +20,7 @@ _DENIAL_WITHOUT_SUBJECT: Final = "Authorization failed."
 """Apache Kafka's message, for example when it refuses to create a topic."""
 
 
-def outcome(code: int, message: str | None, subject: str, value: T) -> T | KafkaError:
+def outcome[T](code: int, message: str | None, subject: str, value: T) -> T | KafkaError:
     """Return ``value``, or the error for ``code``."""
     if code == ErrorCode.NONE:
         return value
@@ -32,7 +29,7 @@ def outcome(code: int, message: str | None, subject: str, value: T) -> T | Kafka
     return error_of(code, message or f"{subject}: {ErrorCode.of(code).description}")
 
 
-def only(results: Mapping[K, T | KafkaError], key: K) -> T:
+def only[K, T](results: Mapping[K, T | KafkaError], key: K) -> T:
     """Return the result for ``key``. Raises it if it is an error."""
     result = results[key]
     if isinstance(result, KafkaError):
@@ -132,7 +129,7 @@ async def ask_every_broker(
     return dict(zip(node_ids, answers, strict=True))
 
 
-async def ask_leaders(
+async def ask_leaders[T](
     cluster: Cluster,
     partitions: Iterable[TopicPartition],
     ask: Callable[[Peer, list[TopicPartition]], Awaitable[Mapping[TopicPartition, T | KafkaError]]],
@@ -179,7 +176,7 @@ def _leaderless(cluster: Cluster, partition: TopicPartition, code: ErrorCode) ->
     return ErrorCode.NONE if cluster.leader(partition) >= 0 else ErrorCode.LEADER_NOT_AVAILABLE
 
 
-async def _ask_one(
+async def _ask_one[T](
     cluster: Cluster,
     node_id: int,
     partitions: list[TopicPartition],

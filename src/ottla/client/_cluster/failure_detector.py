@@ -95,7 +95,7 @@ class FailureDetector:
         try:
             peer = await self._connections.get(witness, PROBE_CONNECTION)
             response: MetadataResponse = await peer.request(ApiKey.METADATA, MetadataRequest(topics=[]))
-        except (ConnectionError, KafkaError):
+        except ConnectionError, KafkaError:
             return None
         if response.error_code or not response.brokers or response.cluster_id != self._metadata.cluster_id:
             return None

@@ -2,15 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Sequence
-from typing import TypeVar
 
 from ottla.client._cluster.metadata import Address
 from ottla.net.peer import PeerLost
 
-T = TypeVar("T")
 
-
-async def first_success(
+async def first_success[T](
     addresses: Sequence[Address],
     attempt: Callable[[Address], Awaitable[T]],
     failures: dict[Address, PeerLost],

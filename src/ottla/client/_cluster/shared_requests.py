@@ -7,14 +7,12 @@ callers may join at any time: see ``single_flight``.
 
 import asyncio
 from collections.abc import Awaitable, Callable, Hashable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from weakref import WeakKeyDictionary
 
 from ottla.client._cluster.cluster import Cluster
 
-AnswerT = TypeVar("AnswerT")
-
-Send = Callable[[Callable[[], None]], Awaitable[AnswerT]]
+type Send[AnswerT] = Callable[[Callable[[], None]], Awaitable[AnswerT]]
 """Sends the request and returns the answer. It calls its argument right before it sends the request. An
 ``asyncio.sleep(0)`` before that lets tasks join that ask in the same iteration of the event loop."""
 
@@ -40,7 +38,7 @@ class SharedRequests:
     def __init__(self) -> None:
         self._latest: dict[Hashable, _SharedRequest] = {}
 
-    async def ask(self, key: Hashable, send: Send[AnswerT]) -> AnswerT:
+    async def ask[AnswerT](self, key: Hashable, send: Send[AnswerT]) -> AnswerT:
         """Return the answer to the request with this ``key``; one of the tasks that ask for it calls ``send``.
 
         Raises the exceptions of ``send``.
@@ -57,7 +55,7 @@ class SharedRequests:
                 return answer
             # The task that was to send the request was cancelled.
 
-    async def _send(self, key: Hashable, before: _SharedRequest | None, send: Send[AnswerT]) -> AnswerT:
+    async def _send[AnswerT](self, key: Hashable, before: _SharedRequest | None, send: Send[AnswerT]) -> AnswerT:
         request = self._latest[key] = _SharedRequest()
         try:
             if before is not None:

@@ -5,12 +5,9 @@ An answer that tells how things were at a certain time must not be shared like t
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Generic, TypeVar
-
-T = TypeVar("T")
 
 
-class SingleFlight(Generic[T]):
+class SingleFlight[T]:
     """The first caller does the ``work``; callers that come before its end wait for its result or its exception.
 
     If the caller that does the work is cancelled, one of the others begins it anew. A caller costs the same however

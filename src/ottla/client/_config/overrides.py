@@ -6,9 +6,7 @@ one. So a source that gives one of them replaces it under all its names, togethe
 
 from collections.abc import Mapping
 from functools import reduce
-from typing import Any, Final, NamedTuple, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final, NamedTuple
 
 
 class _Group(NamedTuple):
@@ -50,7 +48,7 @@ _GROUPS: Final = (
 )
 
 
-def overridden(*sources: Mapping[str, T]) -> dict[str, T]:
+def overridden[T](*sources: Mapping[str, T]) -> dict[str, T]:
     """Return the settings of several sources, of which later ones take precedence."""
     return reduce(_apply, sources, {})
 
@@ -68,7 +66,7 @@ def login_of(settings: Mapping[str, Any]) -> dict[str, Any]:
     return _given(_CERTIFICATE, settings) if protocol == "SSL" else {}
 
 
-def _apply(earlier: dict[str, T], later: Mapping[str, T]) -> dict[str, T]:
+def _apply[T](earlier: dict[str, T], later: Mapping[str, T]) -> dict[str, T]:
     replaced: set[str] = set()
     for group in _GROUPS:
         before, after = _given(group, earlier), _given(group, later)

@@ -151,7 +151,7 @@ def _servers(value: Any) -> str | None:
 
     try:
         parse_bootstrap(value)
-    except (AttributeError, TypeError):
+    except AttributeError, TypeError:
         return "expected a string HOST:PORT[,HOST:PORT...] or a list of HOST:PORT"
     except ValueError as error:
         return str(error)

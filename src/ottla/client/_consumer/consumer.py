@@ -12,7 +12,7 @@ from itertools import islice
 from math import inf
 from time import time
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from msgspec.structs import replace
 
@@ -30,7 +30,7 @@ from ottla.client._consumer.subscription import Subscription, checked_pattern
 from ottla.client._errors import UnknownTopicError
 from ottla.client._group.assignment import GroupSettings, RebalanceListener, group_settings, logger
 from ottla.client._group.assignors import Assignor, assignor_named
-from ottla.client._serde import Deserializer, KeyT, ValueT, deserialize_function
+from ottla.client._serde import Deserializer, deserialize_function
 from ottla.model import TopicPartition, Uuid
 from ottla.wire.errors import KafkaError
 
@@ -54,7 +54,7 @@ STRIDE: Final = 100
 _RESETS: Final[dict[str, int | None]] = {"earliest": EARLIEST, "latest": LATEST, "none": None}
 
 
-class Consumer(Generic[KeyT, ValueT]):
+class Consumer[KeyT = bytes, ValueT = bytes]:
     """Reads topics. Use it as ``async with Consumer("host:port", topics=[...]) as consumer``.
 
     With ``group``, the members of the group share the partitions; ``topics`` or ``pattern`` (a regular expression that
@@ -272,7 +272,7 @@ class Consumer(Generic[KeyT, ValueT]):
         seconds: float | None = None,
         stall_seconds: float | None = None,
         skip_deleted: bool = False,
-    ) -> AsyncGenerator[RecordBatch, None]:
+    ) -> AsyncGenerator[RecordBatch]:
         """Yield the batches of these offset ranges, and end. Partitions without ranges, by default all those of
         ``topics``, are read from their first offset to their current end.
 

@@ -9,7 +9,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, partial
 from struct import Struct as Packer
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Protocol, overload, runtime_checkable
+from typing import TYPE_CHECKING, Any, Final, Literal, Protocol, overload, runtime_checkable
 
 from msgspec import Struct
 
@@ -47,19 +47,8 @@ _ABORT: Final = 0
 _HIDEABLE: Final = CONTROL_FLAG | TRANSACTIONAL_FLAG
 
 
-if TYPE_CHECKING:
-    from typing_extensions import TypeVar
-
-    # A function for ``ConsumerRecord`` takes the records of every consumer.
-    RecordKeyT = TypeVar("RecordKeyT", default=Any)
-    RecordValueT = TypeVar("RecordValueT", default=Any)
-else:
-    from typing import TypeVar
-
-    RecordKeyT, RecordValueT = TypeVar("RecordKeyT"), TypeVar("RecordValueT")
-
-
-class ConsumerRecord(Struct, Generic[RecordKeyT, RecordValueT], frozen=True, gc=False):
+# With these defaults, a function for ``ConsumerRecord`` takes the records of every consumer.
+class ConsumerRecord[RecordKeyT = Any, RecordValueT = Any](Struct, frozen=True, gc=False):
     """A record as it was read. ``timestamp`` is in milliseconds; headers are in the order in which they were sent.
 
     The key and the value are bytes, or what the consumer's deserializers have made of them; null is ``None``.

@@ -387,7 +387,7 @@ class Fetcher:
         asked = dict.fromkeys(partitions, timestamp)
         try:
             return await find_offsets(self.cluster, asked, read_committed=self.settings.read_committed, seconds=0.0)
-        except (ConnectionError, KafkaError):
+        except ConnectionError, KafkaError:
             return {}
 
     async def _look_up(self, readings: list[Reading]) -> None:

@@ -69,7 +69,7 @@ class RangeRead:
         await assign({partition: offsets.start for partition, offsets in ranges.items()})
         self._fetcher.limit(self._stops)
 
-    async def batches(self, delivered: DeliveredRecords) -> AsyncGenerator[RecordBatch, None]:
+    async def batches(self, delivered: DeliveredRecords) -> AsyncGenerator[RecordBatch]:
         """Yield the batches of the ranges. A batch is decompressed when it is its turn."""
         while (piece := await self._next_piece()) is not None:
             delivered.begin(*piece)
@@ -192,7 +192,7 @@ class RangeRead:
                 await self._cluster.topic(name, seconds=CHECK_SECONDS)
             except UnknownTopicError as error:
                 raise UnknownTopicError(error.code, f"topic {name!r} was deleted while it was read") from None
-            except (ConnectionError, KafkaError):
+            except ConnectionError, KafkaError:
                 return  # The fetcher reports or retries it.
         self._require_same_topic(name)
 

@@ -121,7 +121,7 @@ class Reader:
                             sent.append(range(origin.offset, origin.offset + 1))
         return backlog._replace(progress=replace(backlog.progress.with_done(sent), sending=()))
 
-    async def pages(self, backlog: Backlog, group_id: str | None) -> AsyncGenerator[list[Waiting], None]:
+    async def pages(self, backlog: Backlog, group_id: str | None) -> AsyncGenerator[list[Waiting]]:
         """Yield the waiting dead letters of a group, or of all writers, in the order of their offsets."""
         page: list[Waiting] = []
         size = 0
@@ -223,7 +223,7 @@ class Reader:
             return backlog.progress.offset
         return backlog.end
 
-    def _unfinished(self, backlog: Backlog) -> AsyncGenerator[Record, None]:
+    def _unfinished(self, backlog: Backlog) -> AsyncGenerator[Record]:
         return self._records(backlog.partition, backlog.progress.waiting(backlog.end), is_dead_letter=True)
 
     async def _source_records(self, source: TopicPartition, offsets: Iterable[int]) -> dict[int, Record]:
@@ -238,7 +238,7 @@ class Reader:
 
     async def _records(
         self, partition: TopicPartition, ranges: Sequence[range], *, is_dead_letter: bool = False
-    ) -> AsyncGenerator[Record, None]:
+    ) -> AsyncGenerator[Record]:
         """Yield the records in ascending ranges. Jobs are read while a read of dead letters is open."""
         starts = [offsets.start for offsets in ranges]
         for covering in merged(ranges, GAP_MAX):

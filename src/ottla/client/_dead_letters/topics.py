@@ -79,7 +79,7 @@ async def visible_settings(cluster: Cluster, resource: ConfigResource) -> dict[s
     """Return the settings of a group or a topic; none if they are hidden or it is missing. Raises ``KafkaError``."""
     try:
         values = only(await describe_configs(cluster, [resource], names=None, documentation=False), resource)
-    except (AuthorizationError, UnknownTopicError):
+    except AuthorizationError, UnknownTopicError:
         return {}
     return {entry.name: entry.value for entry in values if entry.value is not None}
 

@@ -8,7 +8,7 @@ import asyncio
 import logging
 import math
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import TYPE_CHECKING, Final, Protocol, TypeVar
+from typing import TYPE_CHECKING, Final, Protocol
 
 from msgspec import Struct
 
@@ -25,7 +25,6 @@ if TYPE_CHECKING:
 
 logger: Final = logging.getLogger("ottla.client")
 
-AnswerT = TypeVar("AnswerT")
 
 LOOK_UP_SECONDS: Final = 0.1
 """How long to wait for offsets that were requested before it was certain that they are needed."""
@@ -270,7 +269,7 @@ class Ownership:
             # This request uses the connection of the join. A shorter deadline would end the join as well.
             seconds = max(self._settings.api_seconds, self._settings.session_seconds)
             return await self.commits.committed(partitions, seconds)
-        except (ConnectionError, KafkaError):
+        except ConnectionError, KafkaError:
             return None
 
     def _begin(
@@ -315,7 +314,7 @@ class Ownership:
             self._fetcher.fail(error)
 
 
-async def _answer_soon(asked: "asyncio.Task[AnswerT]") -> AnswerT | None:
+async def _answer_soon[AnswerT](asked: "asyncio.Task[AnswerT]") -> AnswerT | None:
     """Return the answer, or ``None`` after ``LOOK_UP_SECONDS``. It may be delayed by something that does not concern
     this consumer, such as open transactions of others.
     """

@@ -236,7 +236,7 @@ class Commits:
             try:
                 async with asyncio.timeout_at(deadline):
                     await self._cluster.refresh(topics)
-            except (ConnectionError, TimeoutError):
+            except ConnectionError, TimeoutError:
                 # The next try uses the metadata that is known.
                 pass
             await asyncio.sleep(min(backoff.next_seconds(), max(0.0, deadline - loop.time())))

@@ -9,7 +9,7 @@ import struct
 from collections import defaultdict
 from collections.abc import Iterable
 from struct import Struct
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client._group.assignors import ASSIGNORS, GroupMember
 from ottla.model import TopicPartition
@@ -21,7 +21,6 @@ from ottla.wire.messages.consumer_protocol_subscription import TopicPartition as
 
 PROTOCOL_TYPE: Final = "consumer"
 
-M = TypeVar("M", ConsumerProtocolSubscription, ConsumerProtocolAssignment)
 
 _VERSION: Final = Struct(">h")
 _I32: Final = Struct(">i")
@@ -106,7 +105,9 @@ def decode_assignment_user_data(data: bytes) -> bytes | None:
     return None if user_data is None else bytes(user_data)
 
 
-def _decode(kind: type[M], data: bytes, highest: int) -> M:
+def _decode[M: (ConsumerProtocolSubscription, ConsumerProtocolAssignment)](
+    kind: type[M], data: bytes, highest: int
+) -> M:
     if len(data) < _VERSION.size:
         raise DecodeError(f"{len(data)} bytes hold no version")
     version = _VERSION.unpack_from(data)[0]
@@ -152,6 +153,6 @@ def _decode_sticky(data: bytes) -> tuple[tuple[TopicPartition, ...], int]:
             owned += [TopicPartition(name, _I32.unpack_from(data, position + 4 * index)[0]) for index in range(count)]
             position += 4 * count
         generation = _I32.unpack_from(data, position)[0] if position + 4 <= len(data) else -1
-    except (ValueError, OverflowError, struct.error):
+    except ValueError, OverflowError, struct.error:
         return (), -1
     return tuple(owned), generation

@@ -160,7 +160,7 @@ def _headers_of(new: NewEvent[Any]) -> list[Header]:
     """Return an event's own headers and its id. Raises ``TypeError`` and ``ValueError``."""
     try:
         headers: list[tuple[Any, Any]] = [(name, value) for name, value in header_pairs(new.headers)]
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise header_fault(new.headers) from None
     for name, value in headers:
         if not isinstance(name, str) or not isinstance(value, bytes | bytearray | memoryview | None):

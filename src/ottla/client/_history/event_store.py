@@ -6,7 +6,7 @@ docs/design/storage.md#in-the-client.
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from types import TracebackType, UnionType
-from typing import TYPE_CHECKING, Any, Generic, Self
+from typing import TYPE_CHECKING, Any, Self
 
 from msgspec import Struct
 
@@ -22,9 +22,9 @@ from ottla.client._history.loader import Loader
 from ottla.client._history.repeats import KeyAppend, identify
 from ottla.client._history.snapshots import Snapshots
 from ottla.client._history.state_fold import StateFold
-from ottla.client._history.version import VersionT, version_argument
+from ottla.client._history.version import version_argument
 from ottla.client._producer.producer import CompressionName, Producer
-from ottla.client._serde import Deserializer, EventT, Serializer
+from ottla.client._serde import Deserializer, Serializer
 from ottla.model.models import is_model
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from ottla.client._security.sasl import Sasl, Tls
 
 
-class EventStore(Generic[EventT]):
+class EventStore[EventT = Any]:
     """Loads and appends the events of keys, in an existing topic with ``ottla.key.index=true``.
 
     Use it as ``async with EventStore("host:port", "accounts", Deposited | Withdrawn) as store``. ``events`` is a
@@ -178,7 +178,9 @@ class EventStore(Generic[EventT]):
         assert snapshots is not None
         return await snapshots.load_state(data)
 
-    async def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: VersionT) -> VersionT:
+    async def append[VersionT: (int, str)](
+        self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: VersionT
+    ) -> VersionT:
         """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version:
         an integer for an integer, and a version id for a version id (``"-1"``: a new key).
 

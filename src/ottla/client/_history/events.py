@@ -2,7 +2,7 @@
 
 from collections.abc import Iterable
 from functools import cached_property
-from typing import Any, Generic
+from typing import Any
 from uuid import UUID
 
 from msgspec import Struct
@@ -10,12 +10,11 @@ from msgspec import Struct
 from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._history.version import Version, header_value, version_of
 from ottla.client._producer.record import Headers
-from ottla.client._serde import EventT
 from ottla.records.reader import Header
 from ottla.wire.conditions import EVENT_ID_HEADER, STORE_HEADERS
 
 
-class NewEvent(Struct, Generic[EventT], frozen=True):
+class NewEvent[EventT = Any](Struct, frozen=True):
     """An event to append, with its metadata. Without an ``id`` it gets a random UUID.
 
     An append whose events have ids of yours is written once, however often it is repeated. An id must be unique
@@ -27,7 +26,7 @@ class NewEvent(Struct, Generic[EventT], frozen=True):
     headers: Headers = ()
 
 
-class Append(Struct, Generic[EventT], frozen=True):
+class Append[EventT = Any](Struct, frozen=True):
     """The part of ``EventStore.append_many`` for one key, with the arguments of ``append``."""
 
     key: Any
@@ -35,7 +34,7 @@ class Append(Struct, Generic[EventT], frozen=True):
     expected: int | str
 
 
-class RecordedEvent(Struct, Generic[EventT], frozen=True, kw_only=True):
+class RecordedEvent[EventT = Any](Struct, frozen=True, kw_only=True):
     """A stored event with its metadata."""
 
     event: EventT
@@ -51,7 +50,7 @@ class RecordedEvent(Struct, Generic[EventT], frozen=True, kw_only=True):
     """Without the store's own."""
 
 
-class History(Struct, Generic[EventT], frozen=True, kw_only=True, dict=True):
+class History[EventT = Any](Struct, frozen=True, kw_only=True, dict=True):
     """The committed events of one key, oldest first."""
 
     events: list[EventT]
@@ -100,13 +99,13 @@ class LoadedState(Struct, frozen=True, kw_only=True):
     """As in ``History``."""
 
 
-def with_metadata(history: History[EventT], version: Version, records: list[ConsumerRecord]) -> History[EventT]:
+def with_metadata[EventT](history: History[EventT], version: Version, records: list[ConsumerRecord]) -> History[EventT]:
     """Give a history its version id and the record of each event. Fields would change its equality and its JSON."""
     vars(history).update(_version_id=version.text, _records=records)
     return history
 
 
-def _recorded(event: EventT, record: ConsumerRecord) -> RecordedEvent[EventT]:
+def _recorded[EventT](event: EventT, record: ConsumerRecord) -> RecordedEvent[EventT]:
     event_id = header_value(record.headers, EVENT_ID_HEADER)
     return RecordedEvent(
         event=event,

@@ -134,7 +134,7 @@ class Snapshots:
                 await self._loader.load(key, Version.parse(version_id), must_verify=True)
                 record = SerializedRecord(key=key, value=value, headers=headers)
                 await slot.topic.write([record], time_ns() // 1_000_000)
-        except (ConflictError, IncompleteHistoryError):
+        except ConflictError, IncompleteHistoryError:
             pass  # Another load or an erasure was first.
         except RecordTooLargeError as error:
             self._events.warn_once("a state gets no snapshot, because it is too large", error)

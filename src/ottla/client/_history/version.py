@@ -7,7 +7,7 @@ only what a restore or a mirror keeps, so not the ids of cluster and topic. See 
 import re
 from collections.abc import Iterable
 from hashlib import blake2b
-from typing import Final, Self, TypeVar
+from typing import Final, Self
 
 from msgspec import Struct
 
@@ -16,9 +16,6 @@ from ottla.client._consumer.decode import ConsumerRecord
 from ottla.client._errors import ConfigError
 from ottla.records.reader import Header
 from ottla.wire.conditions import EVENT_ID_HEADER, NO_RECORD
-
-VersionT = TypeVar("VersionT", int, str)
-"""Applications have a version as its offset, a plain ``int``, or as its text, the version id."""
 
 _TEXT: Final = r"(0|[1-9][0-9]{0,18})-([0-9a-f]{16})"
 
@@ -53,7 +50,7 @@ class Version(Struct, frozen=True, gc=False):
         """Return True unless this is known to be of another record than ``actual``."""
         return self.offset == actual.offset and self.digest in ("", actual.digest)
 
-    def in_form_of(self, given: VersionT) -> VersionT:
+    def in_form_of[VersionT: (int, str)](self, given: VersionT) -> VersionT:
         """Return the version id if an argument was one, and otherwise the offset."""
         if isinstance(given, str):
             return self.text

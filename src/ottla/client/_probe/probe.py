@@ -7,7 +7,7 @@ leaves out whatever a broker does not deliver within ``step_seconds``, and asks 
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Mapping
 from functools import partial
-from typing import Final, Literal, TypeVar
+from typing import Final, Literal
 
 from msgspec import Struct, field
 
@@ -26,7 +26,6 @@ from ottla.wire.messages.list_offsets_request import ListOffsetsPartition, ListO
 
 log = get_logger(__name__)
 
-T = TypeVar("T")
 
 STEP_SECONDS: Final = 3.0
 PARTITIONS_PER_REQUEST: Final = 1_000
@@ -138,7 +137,7 @@ class ClusterProbe:
             if timestamp is not None
         }
 
-    async def _ask_brokers(
+    async def _ask_brokers[T](
         self,
         snapshot: ClusterSnapshot,
         subjects: Mapping[int, T],

@@ -69,7 +69,7 @@ class Batcher:
             try:
                 headers = header_pairs(headers)
                 size = record_size_max(key, value, headers)
-            except (AttributeError, TypeError, ValueError):
+            except AttributeError, TypeError, ValueError:
                 raise header_fault(headers) from None
             if has_condition(headers):
                 if key is None:

@@ -43,7 +43,7 @@ def has_condition(headers: Iterable[Header]) -> bool:
         for name, _ in headers:
             if name == EXPECTED_OFFSET:
                 return True
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise header_fault(headers) from None
     return False
 

@@ -102,7 +102,7 @@ def with_header_sizes(ends: Sequence[int], own_headers: Sequence[Sequence[Header
 def _overhead(headers: Sequence[Header]) -> int:
     try:
         return record_size_max(None, None, headers)
-    except (AttributeError, TypeError, ValueError):
+    except AttributeError, TypeError, ValueError:
         raise header_fault(headers) from None
 
 

@@ -5,14 +5,14 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterator, Mappin
 from contextlib import contextmanager
 from math import inf
 from types import TracebackType
-from typing import TYPE_CHECKING, Any, Final, Generic, Literal, Self
+from typing import TYPE_CHECKING, Any, Final, Literal, Self
 
 from ottla.client._cluster.cluster import Cluster, RecoveryStrategy
 from ottla.client._cluster.outage_log import logger
 from ottla.client._config.validation import check_share_consumer_options, check_worker_options
 from ottla.client._consumer.decode import record_maker
 from ottla.client._errors import ClientClosedError
-from ottla.client._serde import Deserializer, KeyT, ValueT, deserialize_function
+from ottla.client._serde import Deserializer, deserialize_function
 from ottla.client._share.deliveries import Deliveries
 from ottla.client._share.fetcher import ShareFetcher
 from ottla.client._share.ledger import AckType
@@ -37,7 +37,7 @@ YIELD_SECONDS: Final = 0.01
 _ACK_TYPES: Final = {type_.name.lower(): type_ for type_ in AckType if type_ is not AckType.GAP}
 
 
-class ShareConsumer(Generic[KeyT, ValueT]):
+class ShareConsumer[KeyT = bytes, ValueT = bytes]:
     """Reads topics as a work queue: the members of ``group`` share the records, and acknowledge each one.
 
     Use it as ``async with ShareConsumer("host:port", group=..., topics=[...]) as consumer``, and pass a handler to

@@ -183,7 +183,7 @@ class DeadLetters:
         try:
             has_settings = await self._configured_destination() is not None
             return has_settings and await topics.broker_writes_dead_letters(self._cluster)
-        except (ConnectionError, KafkaError):
+        except ConnectionError, KafkaError:
             return False
 
     def _report(self, failure: Exception) -> None:

@@ -174,7 +174,7 @@ class DelayedJobs:
                     result = (await delete_records(self._cluster, {partition: end}))[partition]
                     deleted = deleted if isinstance(result, KafkaError) else end
                 start = await self._start_offset(partition)
-            except (ConnectionError, KafkaError):
+            except ConnectionError, KafkaError:
                 continue
             if start is None:
                 raise KafkaError(ErrorCode.UNKNOWN_TOPIC_OR_PARTITION, f"the group has no offset in {partition}")

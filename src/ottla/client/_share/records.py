@@ -1,9 +1,9 @@
 """The records and the exceptions that a program gets from a share consumer."""
 
 from collections.abc import Mapping
-from typing import Literal
+from typing import Any, Literal
 
-from ottla.client._consumer.decode import ConsumerRecord, RecordKeyT, RecordValueT
+from ottla.client._consumer.decode import ConsumerRecord
 from ottla.model import TopicPartition
 from ottla.model.delays import Retry
 from ottla.wire.errors import ErrorCode, KafkaError
@@ -11,7 +11,9 @@ from ottla.wire.errors import ErrorCode, KafkaError
 AcknowledgeType = Literal["accept", "release", "reject", "renew"]
 
 
-class ShareRecord(ConsumerRecord[RecordKeyT, RecordValueT], frozen=True, gc=False):
+class ShareRecord[RecordKeyT = Any, RecordValueT = Any](
+    ConsumerRecord[RecordKeyT, RecordValueT], frozen=True, gc=False
+):
     """One delivery of a record to a member of a share group."""
 
     delivery_count: int = 1

@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 from ottla.client._consumer.consumer import Consumer as AsynchronousConsumer
-from ottla.client._serde import KeyT, ValueT
 from ottla.client.sync._portal import Portal, given
 from ottla.client.sync._record_calls import RecordCalls
 
@@ -30,7 +29,7 @@ if TYPE_CHECKING:
     from ottla.model import TopicPartition
 
 
-class Consumer(Generic[KeyT, ValueT]):
+class Consumer[KeyT = bytes, ValueT = bytes]:
     """Reads topics. Use it as ``with Consumer("host:port", topics=[...]) as consumer``.
 
     With ``group``, the members of the group share the partitions; ``topics`` or ``pattern`` (a regular expression that
@@ -176,7 +175,7 @@ class Consumer(Generic[KeyT, ValueT]):
         seconds: float | None = None,
         stall_seconds: float | None = None,
         skip_deleted: bool = False,
-    ) -> Generator[RecordBatch, None, None]:
+    ) -> Generator[RecordBatch]:
         """Yield the batches of these offset ranges, and end. Partitions without ranges, by default all those of
         ``topics``, are read from their first offset to their current end.
 

@@ -52,7 +52,7 @@ def run_in_threads(
     def wait(running: Future[None]) -> None:
         try:
             running.result()
-        except (SystemExit, KeyboardInterrupt):
+        except SystemExit, KeyboardInterrupt:
             portal.call(consumer.stop)
             running.result()
             raise

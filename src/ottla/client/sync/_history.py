@@ -2,10 +2,9 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
 from ottla.client._history.event_store import EventStore as AsynchronousEventStore
-from ottla.client._serde import EventT
 from ottla.client.sync._portal import Portal, given
 
 if TYPE_CHECKING:
@@ -18,13 +17,12 @@ if TYPE_CHECKING:
     from ottla.client._cluster.cluster import RecoveryStrategy
     from ottla.client._consumer.decode import ConsumerRecord
     from ottla.client._history.events import Append, History, LoadedState, NewEvent
-    from ottla.client._history.version import VersionT
     from ottla.client._producer.producer import CompressionName
     from ottla.client._security.sasl import Sasl, Tls
     from ottla.client._serde import Deserializer, Serializer
 
 
-class EventStore(Generic[EventT]):
+class EventStore[EventT = Any]:
     """Loads and appends the events of keys, in an existing topic with ``ottla.key.index=true``.
 
     Use it as ``with EventStore("host:port", "accounts", Deposited | Withdrawn) as store``. ``events`` is a
@@ -115,7 +113,9 @@ class EventStore(Generic[EventT]):
         """Return the fold of all events of a key, from its snapshot if that is valid. Raises as ``load`` does."""
         return self._portal.run(self._client.load_state(key))
 
-    def append(self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: VersionT) -> VersionT:
+    def append[VersionT: (int, str)](
+        self, key: Any, events: Iterable[EventT | NewEvent[EventT]], *, expected: VersionT
+    ) -> VersionT:
         """Append all events or none, if the key's version is ``expected`` (-1: a new key). Return the new version:
         an integer for an integer, and a version id for a version id (``"-1"``: a new key).
 

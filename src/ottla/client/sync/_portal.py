@@ -15,12 +15,9 @@ import threading
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Coroutine, Generator, Iterator
 from concurrent.futures import Future
 from contextlib import AbstractAsyncContextManager, contextmanager
-from typing import Any, ParamSpec, TypeVar
+from typing import Any
 
 from ottla.runtime.loop import new_event_loop
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 
 class Portal:
@@ -34,7 +31,7 @@ class Portal:
         self._closed = False
         self._process = -1
 
-    def run(
+    def run[T](
         self,
         coroutine: Coroutine[Any, Any, T],
         *,
@@ -61,7 +58,7 @@ class Portal:
                 loop.call_soon_threadsafe(interrupted)
             raise
 
-    def call(self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
+    def call[**P, T](self, function: Callable[P, T], *args: P.args, **kwargs: P.kwargs) -> T:
         """Call a plain function in the loop's thread."""
 
         async def called() -> T:
@@ -74,11 +71,11 @@ class Portal:
         loop = self._running()
         asyncio.run_coroutine_threadsafe(function(), loop)
 
-    async def wait_for(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    async def wait_for[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Run a coroutine in the loop, and await it in another loop. Cancellation reaches the coroutine."""
         return await asyncio.wrap_future(asyncio.run_coroutine_threadsafe(coroutine, self._running()))
 
-    def iterate(self, items: AsyncIterator[T]) -> Generator[T, None, None]:
+    def iterate[T](self, items: AsyncIterator[T]) -> Generator[T]:
         """Return an asynchronous iterator as a plain one."""
 
         async def following() -> T:
@@ -97,7 +94,7 @@ class Portal:
                 self.run(_close(items))
 
     @contextmanager
-    def context(self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
+    def context[T](self, manager: AbstractAsyncContextManager[T]) -> Iterator[T]:
         """Return an asynchronous context manager as a plain one."""
         value = self.run(_enter(manager))
         try:
@@ -158,7 +155,7 @@ def given(arguments: dict[str, Any]) -> dict[str, Any]:
     return {name: value for name, value in arguments.items() if name != "self"}
 
 
-async def _enter(manager: AbstractAsyncContextManager[T]) -> T:
+async def _enter[T](manager: AbstractAsyncContextManager[T]) -> T:
     return await manager.__aenter__()
 
 

@@ -10,14 +10,13 @@ import threading
 from collections import deque
 from collections.abc import Awaitable, Callable, Collection, Coroutine
 from concurrent.futures import Future
-from typing import Any, TypeVar
+from typing import Any
 
 from ottla.client._consumer.consumer import Consumer
 from ottla.client._group.assignment import RebalanceListener
 from ottla.client.sync._portal import Portal
 from ottla.model import TopicPartition
 
-T = TypeVar("T")
 Method = Callable[[Collection[TopicPartition]], Awaitable[None] | None]
 ListenerCall = tuple[Method, Collection[TopicPartition], "Future[Awaitable[None] | None]"]
 
@@ -35,11 +34,11 @@ class RecordCalls:
         if self._listens:
             client._listener = _InCallersThread(client._listener, self._call)
 
-    def run(self, coroutine: Coroutine[Any, Any, T]) -> T:
+    def run[T](self, coroutine: Coroutine[Any, Any, T]) -> T:
         """Wait for records. If the wait is interrupted (Ctrl-C), the next call returns the records that arrive."""
         return self._portal.run(coroutine, wait=self.wait, interrupted=self._hand_out_again)
 
-    def wait(self, future: "Future[T]") -> T:
+    def wait[T](self, future: "Future[T]") -> T:
         """Wait for the result of a call. Meanwhile, run the calls of the listener."""
         if not self._listens:
             return future.result()

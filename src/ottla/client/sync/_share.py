@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, Generic
+from typing import TYPE_CHECKING
 
-from ottla.client._serde import KeyT, ValueT
 from ottla.client._share.consumer import ShareConsumer as AsynchronousShareConsumer
 from ottla.client.sync._handler_threads import run_in_threads
 from ottla.client.sync._portal import Portal, given
@@ -22,7 +21,7 @@ if TYPE_CHECKING:
     from ottla.model import TopicPartition
 
 
-class ShareConsumer(Generic[KeyT, ValueT]):
+class ShareConsumer[KeyT = bytes, ValueT = bytes]:
     """Reads topics as a work queue: the members of ``group`` share the records, and acknowledge each one.
 
     Use it as ``with ShareConsumer("host:port", group=..., topics=[...]) as consumer``, and pass a handler to

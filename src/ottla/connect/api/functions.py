@@ -4,15 +4,13 @@ A configuration arrives over REST, so it can call only functions that their auth
 """
 
 from collections.abc import Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from ottla.connect.api.records import SinkRecord, SourceRecord
 from ottla.connect.api.stages import Predicate, Transform
 
-Function = TypeVar("Function", bound=Callable[[Any], Any])
 
-
-def transform(function: Function) -> Function:
+def transform[Function: Callable[[Any], Any]](function: Function) -> Function:
     """Mark a function that returns the record or a changed copy, or None to drop it."""
 
     class FunctionTransform(Transform):
@@ -27,7 +25,7 @@ def transform(function: Function) -> Function:
     return function
 
 
-def predicate(function: Function) -> Function:
+def predicate[Function: Callable[[Any], Any]](function: Function) -> Function:
     """Mark a function that returns whether a transform applies to a record."""
 
     class FunctionPredicate(Predicate):

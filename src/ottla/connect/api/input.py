@@ -33,7 +33,7 @@ class SinkInput(Protocol):
         """Return the delete.retention.ms of a topic that is only compacted, and None for any other."""
         ...
 
-    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch, None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch]:
         """Yield the committed records between offsets, and an empty batch after waiting briefly in vain.
 
         The last batch has ``ends`` as its positions. Only one range can be read at a time. A record that cannot be

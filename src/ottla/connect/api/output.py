@@ -59,9 +59,7 @@ class Topics(Protocol):
         """Set the delete.retention.ms of a topic. This is the only method that changes anything."""
         ...
 
-    def read(
-        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
-    ) -> Generator[list[StoredRecord], None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[list[StoredRecord]]:
         """Yield the committed records between offsets, and an empty list after waiting briefly in vain.
 
         A partition that is not in ``starts`` is read from its beginning. Only one range can be read at a time.

@@ -1,7 +1,7 @@
 """The transforms of a connector, from its settings ``transforms``, ``predicates`` and those below their aliases."""
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -37,7 +37,6 @@ _KINDS: Final = {
     "transforms": (TRANSFORM_ALIASES, TRANSFORMS_FAMILY),
     "predicates": (PREDICATE_ALIASES, PREDICATES_FAMILY),
 }
-T = TypeVar("T", Transform, Predicate)
 
 
 class Stage(Struct, frozen=True):
@@ -93,7 +92,9 @@ def _aliases(config: Values, kind: str) -> tuple[str, ...]:
     return aliases
 
 
-def _construct(config: Values, prefix: str, plugins: Plugins[T], shared: Definition) -> tuple[T | None, Values]:
+def _construct[T: (Transform, Predicate)](
+    config: Values, prefix: str, plugins: Plugins[T], shared: Definition
+) -> tuple[T | None, Values]:
     """Return the plugin that the settings with a prefix describe, or None, and the values of ``shared``."""
     kind, _, alias = prefix.partition(".")
     _, family = _KINDS[kind]

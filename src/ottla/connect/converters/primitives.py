@@ -114,7 +114,7 @@ class _NumberConverter(Converter):
             raise ValueError(f"expected {self.schema.kind}, but found {type(value).__name__}")
         try:
             return self.layout.pack(value)
-        except (struct.error, OverflowError):
+        except struct.error, OverflowError:
             raise ValueError(f"the number is outside the range of {self.schema.kind}") from None
 
     def from_bytes(self, topic: str, data: bytes | None) -> tuple[Any, DataType | None]:

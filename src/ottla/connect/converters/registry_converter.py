@@ -165,7 +165,7 @@ class RegistryConverter(Converter):
             latest = self._registry.latest(subject)
             registered = schema_type(latest.type, latest.text, latest.references)
             refused = schema_type(self.kind, declared.text, {})
-        except (RegistryClientError, ValueError):
+        except RegistryClientError, ValueError:
             pass  # The registry's own error remains.
         else:
             cause = describe_changed_columns(registered, refused)

@@ -1,7 +1,7 @@
 """The part of a Connect service that its REST API uses; Apache Kafka calls this interface the herder."""
 
 from collections.abc import Callable, Mapping
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ottla.connect.config.client_settings import ConnectorClients
 from ottla.connect.config.worker_settings import WorkerSettings
@@ -19,8 +19,6 @@ from ottla.services.security.authors import Authors
 from ottla.services.topic_machine import TopicRecord
 from ottla.settings.definition import Values
 
-ResponseT = TypeVar("ResponseT")
-
 
 class Herder(Protocol):
     """The state of all connectors, and the commands that change it."""
@@ -36,15 +34,15 @@ class Herder(Protocol):
     log_levels: LogLevels
     authors: Authors
 
-    async def submit(self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
+    async def submit[ResponseT](self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
         """Run a command on the config topic. Return its response when its records are applied."""
         ...
 
-    async def submit_offsets(self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
+    async def submit_offsets[ResponseT](self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
         """Run a command on the offsets topic."""
         ...
 
-    async def submit_status(self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
+    async def submit_status[ResponseT](self, command: Callable[[], Decision[TopicRecord, ResponseT]]) -> ResponseT:
         """Run a command on the status topic."""
         ...
 

@@ -136,14 +136,14 @@ class Runner:
         """Pass a repair to the task, and return the result of ``Run.recapture``. None if the task has not answered."""
         try:
             return await self._job.call(RecaptureCall(request), str | None, seconds=CALL_SECONDS)  # type: ignore[arg-type]
-        except (TimeoutError, JobUnavailableError):
+        except TimeoutError, JobUnavailableError:
             return None
 
     async def counts(self) -> Counts | None:
         """Return the counts of the current run, or None if there is none or it does not reply."""
         try:
             return await self._job.call(CountsRequest(), Counts, seconds=CALL_SECONDS)
-        except (TimeoutError, JobUnavailableError):
+        except TimeoutError, JobUnavailableError:
             return None
 
     async def _answer(self, message: TaskMessage | Usage) -> object:

@@ -1,12 +1,10 @@
 """What Connect's three topics have in common: JSON values, and tombstones that delete a key."""
 
-from typing import Any, NamedTuple, TypeVar
+from typing import Any, NamedTuple
 
 import msgspec
 
 from ottla.services.topic_machine import TopicRecord
-
-T = TypeVar("T")
 
 
 class TaskId(NamedTuple):
@@ -30,7 +28,7 @@ def json_record(key: str, value: object) -> TopicRecord:
     return TopicRecord(key.encode(), None if value is None else msgspec.json.encode(value))
 
 
-def read_value(record: TopicRecord, kind: type[T]) -> T | None:
+def read_value[T](record: TopicRecord, kind: type[T]) -> T | None:
     """Return the value of a record, None if it deletes its key. Raises ``ValueError`` for one of another kind."""
     return None if record.value is None else msgspec.json.decode(record.value, type=kind | None)
 

@@ -2,14 +2,12 @@
 
 import asyncio
 from collections.abc import Awaitable
-from typing import Generic, Self, TypeVar
+from typing import Self
 
 from ottla.runtime.supervisor import Supervisor
 
-T = TypeVar("T")
 
-
-class BackgroundWrite(Generic[T]):
+class BackgroundWrite[T]:
     """At most one write at a time. Its error is raised by ``finish``, in the task's own loop."""
 
     def __init__(self) -> None:

@@ -33,7 +33,7 @@ class TaskInput:
     def tombstone_retention_ms(self, topic: str) -> int | None:
         return self._topics.tombstone_retention_ms(topic)
 
-    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch, None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[InputBatch]:
         with closing(self._topics.read(topic, starts, ends)) as batches:
             for stored in batches:
                 yield InputBatch(self._converted(stored), {record.partition: record.offset + 1 for record in stored})

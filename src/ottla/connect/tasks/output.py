@@ -152,9 +152,7 @@ class KafkaTopics:
         if error is not None:
             raise error
 
-    def read(
-        self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]
-    ) -> Generator[list[StoredRecord], None, None]:
+    def read(self, topic: str, starts: Mapping[int, int], ends: Mapping[int, int]) -> Generator[list[StoredRecord]]:
         wanted = {TopicPartition(topic, number): range(starts.get(number, 0), end) for number, end in ends.items()}
         unread = {partition: offsets for partition, offsets in wanted.items() if offsets}
         while unread:

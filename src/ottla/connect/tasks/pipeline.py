@@ -223,7 +223,7 @@ class Pipeline:
             return False
         return keyless is not None and keyless.key == transformed.key
 
-    def _transform(self, record: Record) -> Record | None:
+    def _transform[Record: (SourceRecord, SinkRecord)](self, record: Record) -> Record | None:
         for stage in self.config.transforms:
             try:
                 record = stage.apply(record)
@@ -347,5 +347,5 @@ def _source_failure(record: SourceRecord, failed: _StageError) -> Failure:
 def _plain_json(value: object) -> bytes | None:
     try:
         return None if value is None else encode_json(schemaless_json(value))
-    except (ValueError, TypeError, OverflowError):
+    except ValueError, TypeError, OverflowError:
         return repr(value).encode()

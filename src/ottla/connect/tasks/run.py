@@ -5,7 +5,7 @@ import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import asynccontextmanager
 from functools import cached_property
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from msgspec.structs import replace
 
@@ -34,8 +34,6 @@ DROPS_SECONDS: Final = 5.0
 """The least time between reports of dropped records, each of which is written to the status topic."""
 STALL_SECONDS: Final = 10.0
 """How long a call of the connector or a write to Kafka may take before the status mentions it."""
-
-T = TypeVar("T")
 
 
 class Owner(Protocol):
@@ -144,19 +142,19 @@ class Run:
         self.has_committed = True
         self._committed_drops = self.policy.dropped()
 
-    async def call(self, function: Callable[[], T], *, repeats_reports: bool = False) -> T:
+    async def call[T](self, function: Callable[[], T], *, repeats_reports: bool = False) -> T:
         """Call the connector, and again for as long as it raises ``RetriableError``.
 
         With ``repeats_reports``, another attempt reports the same bad records again.
         """
         return await self._retry(function, lambda error: isinstance(error, RetriableError), math.inf, repeats_reports)
 
-    async def convert(self, function: Callable[[], T]) -> T:
+    async def convert[T](self, function: Callable[[], T]) -> T:
         """Call the pipeline, and again during an outage, until ``errors.retry.timeout``."""
         timeout_ms = self.config.values[ERRORS_RETRY_TIMEOUT]
         return await self._retry(function, is_retriable, math.inf if timeout_ms < 0 else timeout_ms / 1000, True)
 
-    async def wait_for_kafka(self, pending: "asyncio.Future[T]", each_second: Callable[[], Awaitable[None]]) -> None:
+    async def wait_for_kafka[T](self, pending: "asyncio.Future[T]", each_second: Callable[[], Awaitable[None]]) -> None:
         """Wait for a write, and show in the status if it takes long."""
         seconds = 0
         while not pending.done() and not (await asyncio.wait([pending], timeout=1))[0]:
@@ -171,7 +169,7 @@ class Run:
         self.threads.append(TaskThread(f"task {given.name}-{given.task}", call_seconds=given.call_timeout_ms / 1000))
         return self.threads[-1]
 
-    async def _retry(
+    async def _retry[T](
         self, function: Callable[[], T], retries: Callable[[Exception], bool], seconds: float, repeats_reports: bool
     ) -> T:
         loop = asyncio.get_running_loop()
@@ -199,7 +197,7 @@ class Run:
                 self._retry_reason = None
                 return result
 
-    async def unless_stopping(self, work: Coroutine[Any, Any, T]) -> T:
+    async def unless_stopping[T](self, work: Coroutine[Any, Any, T]) -> T:
         """Return the result of ``work``. If the task is told to stop first, cancel it and raise ``Stopping``."""
         limit = asyncio.timeout(None)
 

@@ -7,15 +7,13 @@ from collections.abc import Callable
 from contextlib import suppress
 from queue import SimpleQueue
 from threading import Thread
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
 
 CLOSE_SECONDS: Final = 5.0
-
-T = TypeVar("T")
 
 
 class TaskHangs(Exception):
@@ -40,7 +38,7 @@ class TaskThread:
         """How long the current call has taken so far."""
         return 0.0 if self._busy_since is None else self._loop.time() - self._busy_since
 
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         """Return what a function returns. Raises ``TaskHangs`` if it takes too long."""
         return await self._call(function, self._call_seconds)
 
@@ -57,7 +55,7 @@ class TaskThread:
         """End the thread when the calls before have returned."""
         self._calls.put(None)
 
-    async def _call(self, function: Callable[[], T], seconds: float) -> T:
+    async def _call[T](self, function: Callable[[], T], seconds: float) -> T:
         done: asyncio.Future[T] = self._loop.create_future()
         self._calls.put((function, done))
         self._busy_since = self._loop.time()

@@ -8,17 +8,15 @@ import ast
 from importlib.machinery import ModuleSpec, PathFinder
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.connect.plugins import Plugin, Plugins
-
-T = TypeVar("T")
 
 _API: Final = "ottla.connect.api"
 _SCRIPTING: Final = ("io.debezium.transforms.Filter", "io.debezium.transforms.ContentBasedRouter")
 
 
-class PluginsAndFunctions(Plugins[T]):
+class PluginsAndFunctions[T](Plugins[T]):
     """Also finds the functions that have the decorator of ``ottla.connect.api`` which is named like the kind."""
 
     def get(self, name: str) -> Plugin[T]:

@@ -4,7 +4,7 @@ import asyncio
 import math
 import traceback
 from functools import partial
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec.structs import replace
 
@@ -30,8 +30,6 @@ from ottla.services.pool.errors import encodable
 log = get_logger(__name__)
 
 PROGRESS_SECONDS: Final = 1.0
-
-T = TypeVar("T")
 
 
 async def run_verification(context: JobContext) -> None:
@@ -119,5 +117,5 @@ class _Owner:
     def recapture(self, request: Recapture) -> str:
         return self._call(request, str)
 
-    def _call(self, request: object, reply_type: type[T]) -> T:
+    def _call[T](self, request: object, reply_type: type[T]) -> T:
         return asyncio.run_coroutine_threadsafe(self._context.call(request, reply_type), self._loop).result()

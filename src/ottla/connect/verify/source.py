@@ -144,7 +144,7 @@ class _Check:
         comparison.index.drop()
         self._comparison = None
 
-    def _read_topic(self, comparison: Comparison, batches: Generator[int, None, None]) -> None:
+    def _read_topic(self, comparison: Comparison, batches: Generator[int]) -> None:
         control = self._sides.control
         total = 0
         advanced_at = time.monotonic()

@@ -42,7 +42,7 @@ class Topics:
         """Return the offsets up to which the consumer can read now."""
         return self._consumer.end_offsets(partitions)
 
-    def read(self, starts: Offsets, ends: Offsets) -> Generator[RecordBatch, None, None]:
+    def read(self, starts: Offsets, ends: Offsets) -> Generator[RecordBatch]:
         """Yield the batches between two offsets of each partition. Raises ``CannotTell`` and ``KafkaError``."""
         ranges = {
             partition: range(starts[partition], end) for partition, end in ends.items() if starts[partition] < end

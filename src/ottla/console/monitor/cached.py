@@ -10,9 +10,7 @@ import time
 from collections.abc import Awaitable, Callable, Coroutine, Iterator
 from contextlib import contextmanager, suppress
 from contextvars import ContextVar
-from typing import Any, Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final
 
 Spawn = Callable[[Coroutine[Any, Any, None]], "asyncio.Task[None]"]
 
@@ -39,7 +37,7 @@ def outdated_ages() -> Iterator[list[float]]:
         _AGES.reset(token)
 
 
-class Cached(Generic[T]):
+class Cached[T]:
     """Loads a value at most once at a time. If the last load failed, readers get its error."""
 
     def __init__(

@@ -4,11 +4,9 @@ from array import array
 from bisect import bisect_right
 from collections import deque
 from collections.abc import Hashable, Mapping
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
-
-K = TypeVar("K", bound=Hashable)
 
 SAMPLES_MAX: Final = 360
 RATE_SECONDS: Final = 10.0
@@ -57,7 +55,7 @@ class History:
         return Series(list(self._times), [stored[index - 1] if index else 0 for index in indexes])
 
 
-class Rates(Generic[K]):
+class Rates[K: Hashable]:
     """Turns samples of counters, such as end offsets, into rates per second."""
 
     def __init__(self) -> None:

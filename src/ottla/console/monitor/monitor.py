@@ -8,7 +8,7 @@ import asyncio
 import time
 from collections.abc import Callable, Coroutine, Mapping
 from functools import partial
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.client import Admin
 from ottla.client._internal import Portal
@@ -22,8 +22,6 @@ from ottla.monitoring.health import ServiceAccess, judge_platform
 from ottla.operations.cluster import cluster_info, log_directories
 from ottla.runtime import garbage_collector
 from ottla.runtime.supervisor import Supervisor
-
-T = TypeVar("T")
 
 WATCHED_SECONDS: Final = 1.5
 """The least time between samples while a page polls."""
@@ -96,10 +94,10 @@ class Monitor:
         self.lag_history.record(now, lags | {TOTAL: sum(lags.values())})
         return sample
 
-    def _cached(self, load: Callable[[], Coroutine[Any, Any, T]]) -> Cached[T]:
+    def _cached[T](self, load: Callable[[], Coroutine[Any, Any, T]]) -> Cached[T]:
         return Cached(partial(self._load, load), self._spawn, seconds=SLOW_SECONDS)
 
-    async def _load(self, load: Callable[[], Coroutine[Any, Any, T]]) -> T:
+    async def _load[T](self, load: Callable[[], Coroutine[Any, Any, T]]) -> T:
         # Decoded responses have no reference cycles. Searching them doubles the CPU time and stops all threads.
         with garbage_collector.paused():
             return await self._portal.wait_for(load())

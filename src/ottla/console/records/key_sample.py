@@ -21,6 +21,6 @@ async def sample_keys(admin: Admin, config: Mapping[str, Any], topic: str) -> li
             selected = await select(admin, topic, Selection(isolation="read_committed"))
             ranges = {TopicPartition(topic, number): offsets for number, offsets in selected.ranges.items()}
             batches = await read_sample(consumer, ranges, SAMPLE_SIZE)
-    except (TimeoutError, KafkaError):
+    except TimeoutError, KafkaError:
         return []
     return [Sampled(record.key, record.headers) for batch in batches for record in batch if record.key is not None]

@@ -24,7 +24,7 @@ from ottla.services.http import HttpError
 Order = Literal["oldest", "newest"]
 Ranges = dict[int, range]
 """Offsets by partition number."""
-Source = Callable[[Ranges], AsyncGenerator[list[Record], None]]
+Source = Callable[[Ranges], AsyncGenerator[list[Record]]]
 """Yields the records of the ranges in non-empty batches. The ranges shrink accordingly, and the caller may delete
 the partition of the last batch from them."""
 
@@ -151,7 +151,7 @@ class PageReader:
             width *= 4
         return found
 
-    async def _read(self, unread: Ranges) -> AsyncGenerator[list[Record], None]:
+    async def _read(self, unread: Ranges) -> AsyncGenerator[list[Record]]:
         async with aclosing(self._source(unread)) as batches:
             async for records in batches:
                 await self._decoder.prepare(records)
@@ -164,7 +164,7 @@ class PageReader:
         return _Candidate(record.partition, record.offset, record.timestamp, size, held)
 
 
-async def consumed(consumer: Consumer[bytes, bytes], topic: str, unread: Ranges) -> AsyncGenerator[list[Record], None]:
+async def consumed(consumer: Consumer[bytes, bytes], topic: str, unread: Ranges) -> AsyncGenerator[list[Record]]:
     """Yield all records as a ``Source``, from a started consumer that has ``CONSUMER_OPTIONS``."""
     ranges = {TopicPartition(topic, number): offsets for number, offsets in unread.items() if offsets}
     try:
@@ -179,7 +179,7 @@ async def consumed(consumer: Consumer[bytes, bytes], topic: str, unread: Ranges)
     unread.update({number: range(offsets.stop, offsets.stop) for number, offsets in unread.items()})
 
 
-async def looked_up(lookup: KeyLookup, unread: Ranges) -> AsyncGenerator[list[Record], None]:
+async def looked_up(lookup: KeyLookup, unread: Ranges) -> AsyncGenerator[list[Record]]:
     """Yield the records of one key as a ``Source``, from the key index."""
     for partition, offsets in list(unread.items()):
         async with aclosing(lookup.records(partition, offsets)) as batches:

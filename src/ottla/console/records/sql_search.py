@@ -35,7 +35,7 @@ class SearchProgress(Struct, frozen=True, kw_only=True):
 
 async def search(
     backends: Backends, topic: str, condition: str, selection: Selection, limit: int
-) -> AsyncGenerator[SearchProgress, None]:
+) -> AsyncGenerator[SearchProgress]:
     """Yield the first ``limit`` committed records of a selection that satisfy a condition."""
     selected = await select(backends.admin, topic, structs.replace(selection, isolation="read_committed"))
     query = _query(topic, condition, selected.times)

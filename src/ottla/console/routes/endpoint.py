@@ -3,7 +3,7 @@
 import asyncio
 from collections.abc import AsyncGenerator, Awaitable, Callable, Iterator, Mapping
 from contextlib import aclosing, contextmanager, nullcontext, suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -21,8 +21,6 @@ from ottla.formats.registry_client import RegistryClientError
 from ottla.operations.errors import OperationError
 from ottla.services.http import HttpError, json_response
 from ottla.services.security.routes import HttpRoute, SocketRoute, auditing_refusals, authenticated, caller_of
-
-T = TypeVar("T")
 
 BackendsFor = Callable[[HTTPConnection], Awaitable[Backends]]
 
@@ -95,7 +93,7 @@ class StreamEndpoint(Struct, frozen=True):
     """
 
     path: str
-    handler: Callable[[bytes, Backends], AsyncGenerator[Any, None]]
+    handler: Callable[[bytes, Backends], AsyncGenerator[Any]]
     may_write: bool = False
 
     def route(self, backends_for: BackendsFor) -> BaseRoute:
@@ -118,7 +116,7 @@ class StreamEndpoint(Struct, frozen=True):
         return SocketRoute(self.path, authenticated, respond)
 
 
-async def _send(socket: WebSocket, values: AsyncGenerator[Any, None]) -> None:
+async def _send(socket: WebSocket, values: AsyncGenerator[Any]) -> None:
     with suppress(WebSocketDisconnect):
         try:
             with auditing_refusals(caller_of(socket)), http_errors():
@@ -152,7 +150,7 @@ def http_errors() -> Iterator[None]:
         raise HttpError(error.status if error.status >= 400 else 502, str(error), error.code) from None
 
 
-def parameters(request: Request, kind: type[T]) -> T:
+def parameters[T](request: Request, kind: type[T]) -> T:
     """Return the query parameters as a struct. An empty one is ignored, except for a record's key."""
     given: Mapping[str, str] = {name: value for name, value in request.query_params.items() if value or name == "key"}
     try:
@@ -161,12 +159,12 @@ def parameters(request: Request, kind: type[T]) -> T:
         raise HttpError(400, f"invalid query parameter: {error}") from None
 
 
-async def body(request: Request, kind: type[T]) -> T:
+async def body[T](request: Request, kind: type[T]) -> T:
     """Return the JSON body as a struct."""
     return decode(await request.body(), kind)
 
 
-def decode(content: bytes, kind: type[T]) -> T:
+def decode[T](content: bytes, kind: type[T]) -> T:
     try:
         return msgspec.json.decode(content, type=kind)
     except (msgspec.DecodeError, UnicodeDecodeError, RecursionError) as error:

@@ -2,14 +2,12 @@
 
 from collections.abc import Callable, Iterable
 from operator import attrgetter
-from typing import Annotated, Generic, TypeVar
+from typing import Annotated
 
 from msgspec import Meta, Struct
 
 from ottla.console.routes.endpoint import Input
 from ottla.services.http import HttpError
-
-Row = TypeVar("Row", bound=Struct)
 
 
 class ListParameters(Input, frozen=True, kw_only=True):
@@ -21,14 +19,14 @@ class ListParameters(Input, frozen=True, kw_only=True):
     size: Annotated[int, Meta(ge=1, le=100_000)] = 50
 
 
-class Listing(Struct, Generic[Row], frozen=True, kw_only=True):
+class Listing[Row: Struct](Struct, frozen=True, kw_only=True):
     """One page of rows, and the ``total`` of all pages."""
 
     rows: list[Row]
     total: int
 
 
-def listing(rows: Iterable[Row], name: Callable[[Row], str], wanted: ListParameters) -> Listing[Row]:
+def listing[Row: Struct](rows: Iterable[Row], name: Callable[[Row], str], wanted: ListParameters) -> Listing[Row]:
     """Return one page of ``rows``. They are in the order of their names by default."""
     needle = wanted.q.lower()
     matching = sorted((row for row in rows if needle in name(row).lower()), key=lambda row: name(row).lower())

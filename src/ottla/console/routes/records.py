@@ -127,7 +127,7 @@ async def download(request: Request, backends: Backends) -> Any:
     return StreamingResponse(chunks(), media_type="text/csv" if is_csv else "application/x-ndjson", headers=headers)
 
 
-async def search_by_sql(message: bytes, backends: Backends) -> AsyncGenerator[sql_search.SearchProgress, None]:
+async def search_by_sql(message: bytes, backends: Backends) -> AsyncGenerator[sql_search.SearchProgress]:
     wanted = decode(message, SqlSearch)
     selection = Selection(partition=wanted.partition, from_time=wanted.from_time, to_time=wanted.to_time)
     reports = sql_search.search(backends, wanted.topic, wanted.where, selection, wanted.limit)

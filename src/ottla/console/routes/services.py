@@ -49,7 +49,7 @@ async def statement(request: Request, backends: Backends) -> Any:
     return await backends.sql.json("POST", "/ksql", {"ksql": wanted.sql, "streamsProperties": wanted.properties})
 
 
-async def query(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]:
+async def query(message: bytes, backends: Backends) -> AsyncGenerator[Any]:
     """Yield the columns, then the rows. The SQL server accepts only queries here, so read-only mode allows it."""
     wanted = decode(message, QueryStatement)
     path = "/query-stream?keepalive=true&warnings=true" if wanted.warnings else "/query-stream?keepalive=true"
@@ -60,7 +60,7 @@ async def query(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]
             yield msgspec.Raw(line)
 
 
-async def script(message: bytes, backends: Backends) -> AsyncGenerator[Any, None]:
+async def script(message: bytes, backends: Backends) -> AsyncGenerator[Any]:
     """Yield the results of a script. The run applies read-only mode to each statement."""
     from ottla.console.sql_scripts import ScriptRequest, ScriptRun  # noqa: PLC0415 - imports the lexer of SQL
 

@@ -133,7 +133,7 @@ class Provider:
             return response
         try:
             refusal = msgspec.json.decode(response.body, type=_ErrorResponse)
-        except (msgspec.DecodeError, UnicodeDecodeError):
+        except msgspec.DecodeError, UnicodeDecodeError:
             # Not the provider's decision, but perhaps that of a gateway in front of it.
             reason = f"the identity provider at {url} is not available: {response.status_text}"
             raise ProviderUnavailable(reason) from None

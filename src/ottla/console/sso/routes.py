@@ -15,7 +15,7 @@ import secrets
 import time
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
-from typing import Final, TypeVar
+from typing import Final
 
 from starlette.requests import Request
 from starlette.responses import RedirectResponse, Response
@@ -37,8 +37,6 @@ from ottla.services.security.authenticator import Authenticator
 from ottla.services.security.callers import Caller
 from ottla.services.security.logins import MechanismNotOffered
 from ottla.services.security.routes import HttpRoute, authenticated, public
-
-T = TypeVar("T")
 
 PROVIDER_CALLS_MAX: Final = 3
 """Concurrent ones for logins and logouts. They need no credentials, so they share no threads with other work."""
@@ -136,7 +134,7 @@ class SingleSignOn:
             async with asyncio.timeout(SETTINGS_SECONDS):
                 broker = (await self._admin.describe_cluster()).brokers[0]
                 entries = await describe_config(self._admin, "broker", str(broker.node_id))
-        except (KafkaError, OSError):
+        except KafkaError, OSError:
             return {}
         return {entry.name: entry.value for entry in entries if entry.value is not None}
 
@@ -152,7 +150,7 @@ class SingleSignOn:
         self._cookie.delete(response)
         return response
 
-    async def _ask_provider(self, call: Callable[[], T]) -> T:
+    async def _ask_provider[T](self, call: Callable[[], T]) -> T:
         try:
             return await asyncio.get_running_loop().run_in_executor(self._provider_threads, call)
         except ProviderError as error:

@@ -82,7 +82,7 @@ class Condition:
         fields: list[Field] | None = [] if self._is_for_fields else None
         try:
             message = self._messages.read(payload, fields)
-        except (EOFError, IndexError, RecursionError):
+        except EOFError, IndexError, RecursionError:
             raise ValueError(f"{self._label} cannot be checked: the bytes do not match the schema") from None
         if fields is None:
             yield "the record", {"message": message}

@@ -6,7 +6,7 @@ its own function back, and costs nothing.
 """
 
 from collections.abc import Callable
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.formats.contracts.errors import UnsupportedRuleError
 from ottla.formats.contracts.rules import Mode, Step, steps
@@ -14,9 +14,8 @@ from ottla.formats.registry_client import RegisteredSchema
 from ottla.runtime.logging import get_logger
 
 log = get_logger(__name__)
-T = TypeVar("T")
 Check = Callable[[bytes], None]
-CompileReader = Callable[[RegisteredSchema, tuple[int, ...]], Callable[[bytes], T]]
+type CompileReader[T] = Callable[[RegisteredSchema, tuple[int, ...]], Callable[[bytes], T]]
 
 _CONDITION_TYPES: Final = ("CEL", "CEL_FIELD")
 _ACTIONS: Final = ("ERROR", "NONE")
@@ -47,7 +46,7 @@ def with_write_rules(
     return checked
 
 
-def with_read_rules(compile_reader: CompileReader[T]) -> CompileReader[T]:
+def with_read_rules[T](compile_reader: CompileReader[T]) -> CompileReader[T]:
     """Return the argument of ``SchemaReaders`` for a reader that processes records. Its reads raise
     ``RuleViolationError`` and ``UnsupportedRuleError``."""
 
@@ -67,7 +66,7 @@ def with_read_rules(compile_reader: CompileReader[T]) -> CompileReader[T]:
     return compile_checked
 
 
-def as_stored(compile_reader: CompileReader[T]) -> CompileReader[T]:
+def as_stored[T](compile_reader: CompileReader[T]) -> CompileReader[T]:
     """Return the argument of ``SchemaReaders`` for a tool that shows records. It runs no rule, and warns of those that
     would change a value."""
 

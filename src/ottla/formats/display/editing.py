@@ -62,7 +62,7 @@ def editable(registry: RegistryClient, topic: str, part: Part, data: bytes, head
     try:
         # The bytes of JSON Schema are the JSON itself, so nothing can be lost.
         is_exact = schema.type == "JSON" or _declared(schema, choice).encode(decode_decimals(document)) == payload
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         is_exact = False
     return Editable(json=document, schema=choice, schema_type=schema.type, is_exact=is_exact)
 

@@ -55,7 +55,7 @@ class KeyLookup:
     def latest(self, partition: int) -> Record | None:
         return max(self._latest.get(partition, ()), key=lambda record: record.offset, default=None)
 
-    async def records(self, partition: int, offsets: range) -> AsyncGenerator[list[Record], None]:
+    async def records(self, partition: int, offsets: range) -> AsyncGenerator[list[Record]]:
         """Yield the records at ``offsets`` in their order, in non-empty lists."""
         start = offsets.start
         while start < offsets.stop:

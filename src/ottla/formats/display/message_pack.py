@@ -38,7 +38,7 @@ def message_pack_json(data: bytes) -> bytes:
         if _may_have_fraction(data):
             value = _with_nanoseconds(data)
         return to_json(value)
-    except (msgspec.DecodeError, ValueError, TypeError, OverflowError, RecursionError):
+    except msgspec.DecodeError, ValueError, TypeError, OverflowError, RecursionError:
         raise ValueError("not valid MessagePack") from None
 
 

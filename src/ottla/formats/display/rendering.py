@@ -108,6 +108,6 @@ def show_hexadecimal(data: bytes, characters_max: int) -> Rendered:
 def _is_json(data: bytes) -> bool:
     try:
         msgspec.json.decode(data, type=msgspec.Raw)
-    except (msgspec.DecodeError, RecursionError):
+    except msgspec.DecodeError, RecursionError:
         return False
     return True

@@ -53,7 +53,7 @@ class MessageCodec:
             # The library writes values that are nested deeper than it reads. Each level takes two bytes at least.
             if self._may_nest_too_deep and len(data) > 2 * NESTING_MAX:
                 self._class.FromString(data)
-        except (RecursionError, DecodeError, EncodeError):
+        except RecursionError, DecodeError, EncodeError:
             raise ProtoError(f"the value of {self._name} is nested deeper than {NESTING_MAX} levels") from None
         return data
 
@@ -64,7 +64,7 @@ class MessageCodec:
             if whole and _discard_unknown_fields(message):
                 raise ProtoError(f"{self._name} does not declare field {', '.join(self.unknown_fields(data))}")
             return self._read(message)
-        except (DecodeError, RecursionError):
+        except DecodeError, RecursionError:
             raise ProtoError(f"the bytes are not a valid {self._name}") from None
         except UnicodeDecodeError as error:
             raise ProtoError(f"a string of {self._name} is not valid UTF-8: {error}") from None
@@ -73,7 +73,7 @@ class MessageCodec:
         """Return the fields that ``decode`` skips. Raises ``ProtoError`` if the bytes seem to be another message."""
         try:
             message = self._class.FromString(data)
-        except (DecodeError, RecursionError):
+        except DecodeError, RecursionError:
             raise ProtoError("its bytes are malformed") from None
         if not _discard_unknown_fields(message) and not self._has_required_fields:
             return []

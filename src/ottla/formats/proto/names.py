@@ -2,14 +2,11 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cached_property
-from typing import TypeVar
 
 from msgspec import Struct
 
 from ottla.formats.proto.known import file_declaring, known_file
 from ottla.formats.proto.schema import Enum, Field, Files, Message, ProtoError, ProtoFile, qualified
-
-T = TypeVar("T")
 
 
 class Declared(Struct, frozen=True, eq=False):
@@ -147,7 +144,7 @@ def declared_types(file: ProtoFile, origin: str) -> Iterator[Declared]:
         waiting += reversed([(f"{name}.{one.name}", one) for one in message.inner])
 
 
-def _look_up(symbols: Mapping[str, T], name: str, scope: str) -> T | None:
+def _look_up[T](symbols: Mapping[str, T], name: str, scope: str) -> T | None:
     """Return the symbol that a name stands for, searching from the innermost scope outwards."""
     if name.startswith("."):
         return symbols.get(name[1:])

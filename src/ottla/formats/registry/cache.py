@@ -16,7 +16,7 @@ from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
 from functools import partial
 from threading import Lock
-from typing import Final, TypeVar
+from typing import Final
 from uuid import UUID
 
 from ottla.formats.framing import FRAME_BYTES, Headers, Part, framed, has_schema_header, may_have_prefix, unframe
@@ -33,7 +33,6 @@ from ottla.formats.registry_client import (
 
 UNKNOWN_MAX: Final = 100_000
 """More than the records that wait in a query, each of which may begin with bytes that look like another id."""
-T = TypeVar("T")
 
 Admits = Callable[[SchemaKey], Awaitable[bool]]
 """Decides whether a reader may use a schema."""
@@ -193,7 +192,7 @@ def _names(part: Part, records: Iterable[tuple[bytes, Headers]]) -> list[int | U
     return names
 
 
-def _put(entries: OrderedDict[SchemaKey, T], key: SchemaKey, value: T, count_max: int) -> None:
+def _put[T](entries: OrderedDict[SchemaKey, T], key: SchemaKey, value: T, count_max: int) -> None:
     entries[key] = value
     entries.move_to_end(key)
     if len(entries) > count_max:

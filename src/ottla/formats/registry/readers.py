@@ -6,7 +6,7 @@ functions: how a schema is found (a method of ``SchemaCache``), and what its pay
 """
 
 from collections.abc import Callable
-from typing import Final, Generic, TypeVar
+from typing import Final
 from uuid import UUID
 
 from ottla.formats.framing import Framed, Headers, Part, framed, may_have_prefix, read_indexes, schema_header, unframe
@@ -14,13 +14,12 @@ from ottla.formats.registry_client import RegisteredSchema
 
 READERS_MAX: Final = 1_000
 """The compiled readers that one ``SchemaReaders`` keeps; those of more schemas are compiled again."""
-T = TypeVar("T")
 SchemaOf = Callable[[int | UUID], RegisteredSchema]
 Message = tuple[int, ...]
 """The position of a Protobuf message in its file. It is empty for the other formats."""
 
 
-class SchemaReaders(Generic[T]):
+class SchemaReaders[T]:
     """Reads the keys or values whose ids belong to one context of the registry.
 
     ``compile_reader`` returns the function that decodes the payloads of a schema. With ``schema_type``, a schema of

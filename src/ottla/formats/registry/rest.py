@@ -134,7 +134,7 @@ def _exchange(client: HttpClient, method: str, path: str, data: bytes | None, he
         raise _rejection(f"{method} {path.partition('?')[0]}", client.url, response)
     try:
         return json.loads(response.body) if response.status != 204 else None
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         raise RegistryClientError(f"{unavailable}: its response is not valid JSON: {_excerpt(response)}") from None
 
 
@@ -142,7 +142,7 @@ def _rejection(request: str, url: str, response: Response) -> RegistryClientErro
     try:
         fields = json.loads(response.body)
         message, code = fields["message"], int(fields.get("error_code", response.status))
-    except (ValueError, KeyError, TypeError, RecursionError):
+    except ValueError, KeyError, TypeError, RecursionError:
         message, code = f"{url} answers {response.status_text} {_excerpt(response)}".rstrip(), response.status
     error = RegistryClientError(f"{request}: {message}", response.status, code)
     if (retry_after := response.headers.get("retry-after", "")).isdecimal():

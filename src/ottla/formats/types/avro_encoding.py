@@ -40,7 +40,7 @@ def fast_encoder(data_type: DataType, general: Encode) -> Encode:
     def encode(value: Any) -> bytes:
         try:
             return fast(value)
-        except (_Unsupported, KeyError, ValueError, OverflowError):
+        except _Unsupported, KeyError, ValueError, OverflowError:
             return general(value)
 
     return encode

@@ -33,7 +33,7 @@ def from_text(text: str) -> tuple[Any, DataType | None]:
             value, schema = _parsed(text)
             if to_text(value, schema) == text:
                 return value, schema
-        except (ValueError, RecursionError):
+        except ValueError, RecursionError:
             pass
     return text, _STRING
 

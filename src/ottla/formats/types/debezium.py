@@ -135,7 +135,7 @@ def _iso(parse: Callable[[str], Any], noun: str) -> Convert:
     def convert(value: str) -> Any:
         try:
             return parse(expect(value, str))
-        except (ValueError, OverflowError):
+        except ValueError, OverflowError:
             raise ValueError(f"{value!r} is not an ISO 8601 {noun} within the supported range") from None
 
     return convert

@@ -65,7 +65,7 @@ def with_json_default(data_type: DataType, default: Any) -> DataType:
     """Return a type with a default that is given in JSON, unless that is null or not a value of the type."""
     try:
         return data_type if default is None else replace(data_type, default=Default(json_reader(data_type)(default)))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         return data_type
 
 

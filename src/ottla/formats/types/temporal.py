@@ -37,7 +37,7 @@ def epoch_milliseconds(value: Any) -> int:
 def date_of(days: int) -> date:
     try:
         return date.fromordinal(_EPOCH_DAY + expect(days, int))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise ValueError(f"{days!r} is not a number of days within the years 1 to 9999") from None
 
 

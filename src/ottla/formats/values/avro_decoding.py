@@ -105,7 +105,7 @@ def avro_decoder(
         buffer = BytesIO(data)
         try:
             value = fastavro.schemaless_reader(buffer, parsed, None, return_record_name=bool(named))
-        except (OverflowError, ValueError):
+        except OverflowError, ValueError:
             if not clamp:
                 raise
             # Only now, so that other values keep the compiled readers of their logical types.

@@ -10,13 +10,11 @@ from collections.abc import Callable, Iterator
 from functools import cache
 from io import BytesIO
 from math import inf
-from typing import Any, Final, NamedTuple, TypeVar
+from typing import Any, Final, NamedTuple
 
 from fastavro.io.binary_decoder import BinaryDecoder
 
 from ottla.formats.avro_schema import AvroSchema, all_types
-
-T = TypeVar("T")
 
 SIZE_ALLOWED: Final = 4 * 1024 * 1024
 """Of any value."""
@@ -45,7 +43,7 @@ class _Bound(NamedTuple):
         return inf if self.per_byte == inf else self.size + self.per_byte * length
 
 
-def with_bounded_expansion(schema: AvroSchema, decode: Callable[[bytes], T]) -> Callable[[bytes], T]:
+def with_bounded_expansion[T](schema: AvroSchema, decode: Callable[[bytes], T]) -> Callable[[bytes], T]:
     """Return ``decode``, or a function that first raises ``ValueError`` for a payload that expands too much."""
     safe_length = _safe_length(_bound(schema))
     if safe_length == inf:
@@ -60,7 +58,7 @@ def with_bounded_expansion(schema: AvroSchema, decode: Callable[[bytes], T]) -> 
     return decode_bounded
 
 
-def bounded_block_reader(
+def bounded_block_reader[T](
     schema: AvroSchema, read: Callable[[BytesIO], T]
 ) -> Callable[[bytes, int], Iterator[tuple[T, int]]]:
     """Return what yields a number of consecutive values, each with an upper bound of its size and its bytes.

@@ -132,7 +132,7 @@ def _number_fault(data: bytes, number: Callable[[str], Any]) -> str | None:
     try:
         document = json.loads(bytes(data), parse_float=checked(number), parse_int=checked(_check_integer))
         return next(_errors(document, ""), None)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
 
 

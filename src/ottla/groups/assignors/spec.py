@@ -1,14 +1,13 @@
 """The input and the result of an assignor."""
 
 from collections.abc import Callable, Mapping
-from typing import TypeAlias
 
 from msgspec import Struct
 
 from ottla.groups.consumer.records import Assignment
 from ottla.model import Uuid
 
-TargetAssignments: TypeAlias = Mapping[str, Assignment]
+type TargetAssignments = Mapping[str, Assignment]
 """The target assignment of each member, by member id."""
 
 

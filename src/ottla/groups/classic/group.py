@@ -448,7 +448,7 @@ class ClassicGroup:
             return frozenset(
                 topic for member in self.members.values() for topic in read_subscription(member.metadata(self.protocol))
             )
-        except (struct.error, ValueError):
+        except struct.error, ValueError:
             return None
 
     # -- transitions

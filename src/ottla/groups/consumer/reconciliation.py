@@ -11,7 +11,6 @@ differs.
 """
 
 from collections.abc import Callable, Collection, Mapping
-from typing import TypeAlias
 
 from msgspec import Struct
 
@@ -19,7 +18,7 @@ from ottla.groups.consumer.records import Assignment, CurrentAssignment, MemberS
 from ottla.model import Uuid
 from ottla.wire.errors import ErrorCode, KafkaError
 
-Reported: TypeAlias = Mapping[Uuid, Collection[int]]
+type Reported = Mapping[Uuid, Collection[int]]
 """The partitions that the member reports as owned in a heartbeat."""
 
 

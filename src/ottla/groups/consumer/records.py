@@ -7,7 +7,7 @@ replaced by the metadata hash. Logs of older brokers still contain it, and only 
 from collections.abc import Callable, Iterable, Mapping
 from enum import IntEnum
 from struct import Struct as Packer
-from typing import Any, Final, NamedTuple, TypeAlias
+from typing import Any, Final, NamedTuple
 
 from msgspec import Struct
 
@@ -40,9 +40,9 @@ from ottla.wire.messages.consumer_group_target_assignment_metadata_value import 
     ConsumerGroupTargetAssignmentMetadataValue,
 )
 
-Assignment: TypeAlias = Mapping[Uuid, tuple[int, ...]]
+type Assignment = Mapping[Uuid, tuple[int, ...]]
 """Partitions by topic, in ascending order. Topics without partitions are left out."""
-OwnedPartitions: TypeAlias = Mapping[Uuid, Mapping[int, int]]
+type OwnedPartitions = Mapping[Uuid, Mapping[int, int]]
 """Partitions by topic, each with the epoch in which the member got it."""
 
 _HEAD = Packer(">h")
@@ -148,7 +148,7 @@ class ConsumerGroupRegularExpression(NamedTuple):
     value: ResolvedRegex | None
 
 
-ConsumerGroupRecord: TypeAlias = (
+type ConsumerGroupRecord = (
     ConsumerGroupMetadata
     | ConsumerGroupPartitionMetadata
     | ConsumerGroupMemberMetadata

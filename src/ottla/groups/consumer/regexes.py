@@ -50,7 +50,7 @@ class _Resolution(Struct):
 
     version: int
     started_ms: int
-    steps: Generator[int, None, None]
+    steps: Generator[int]
     found: dict[str, list[str]]
     may_describe: Callable[[str], bool] | None
 

@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping
 from enum import IntEnum
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from msgspec import Struct
 
@@ -10,7 +10,7 @@ from ottla.groups.streams.tasks import Task, Tasks
 from ottla.wire.messages.streams_group_member_metadata_value import Endpoint
 from ottla.wire.messages.streams_group_topology_value import StreamsGroupTopologyValue, TopicInfo
 
-Topology: TypeAlias = StreamsGroupTopologyValue
+Topology = StreamsGroupTopologyValue
 
 
 class StreamsHeartbeat(Struct, frozen=True, kw_only=True):

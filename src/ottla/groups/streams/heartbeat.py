@@ -5,7 +5,6 @@ longer be refused.
 """
 
 from collections.abc import Iterator
-from typing import TypeVar
 
 from msgspec.structs import replace
 
@@ -26,8 +25,6 @@ from ottla.groups.streams.topology import ConfiguredTopology, configure
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages.streams_group_member_metadata_value import KeyValue, StreamsGroupMemberMetadataValue
 from ottla.wire.messages.streams_group_topology_value import Subtopology
-
-ValueT = TypeVar("ValueT")
 
 
 class Heartbeat:
@@ -267,7 +264,7 @@ def _updated(known: StreamsGroupMemberMetadataValue, command: StreamsHeartbeat) 
     )
 
 
-def _latest(sent: ValueT | None, known: ValueT) -> ValueT:
+def _latest[ValueT](sent: ValueT | None, known: ValueT) -> ValueT:
     return known if sent is None else sent
 
 

@@ -1,11 +1,9 @@
 """Tasks and their roles, and their form in requests, responses and records."""
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, NamedTuple, Protocol, Self, TypeVar
+from typing import Final, NamedTuple, Protocol, Self
 
 from msgspec import Struct
-
-RowT = TypeVar("RowT")
 
 
 class Task(NamedTuple):
@@ -52,7 +50,7 @@ class Tasks(Struct, frozen=True, kw_only=True):
 NO_TASKS: Final = Tasks()
 
 
-def to_rows(tasks: Iterable[Task], row_type: Callable[..., RowT]) -> list[RowT]:
+def to_rows[RowT](tasks: Iterable[Task], row_type: Callable[..., RowT]) -> list[RowT]:
     """Return one ``TaskIds`` of a message for each subtopology, in ascending order."""
     partitions: dict[str, list[int]] = {}
     for task in sorted(tasks):

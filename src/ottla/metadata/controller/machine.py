@@ -7,7 +7,7 @@ brokers, it changes no state.
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial, wraps
 from random import Random
-from typing import TYPE_CHECKING, Concatenate, ParamSpec
+from typing import TYPE_CHECKING, Concatenate
 
 from msgspec.structs import replace
 
@@ -27,11 +27,10 @@ if TYPE_CHECKING:
     from ottla.metadata.controller.leadership import Election
     from ottla.metadata.controller.reassignments import Reassignment
 
-P = ParamSpec("P")
-_Command = Callable[Concatenate["Controller", P], MetadataDecision]
+type _Command[**P] = Callable[Concatenate["Controller", P], MetadataDecision]
 
 
-def _changes_partitions(command: _Command[P]) -> _Command[P]:
+def _changes_partitions[**P](command: _Command[P]) -> _Command[P]:
     """Mark a command that changes leaders, ISRs or directories, and so can complete a reassignment (``leadership``).
 
     If that leaves a topic with fewer replicas, the same decision ends its growth.

@@ -6,7 +6,7 @@ their servers. Deleted input that an application has not counted yet is a loss o
 
 import asyncio
 from collections.abc import Mapping
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec.structs import replace
@@ -20,8 +20,6 @@ from ottla.monitoring.jobs import STALL_SECONDS, UNKNOWN_SECONDS, Drops, JobStat
 from ottla.monitoring.observers.cluster import ObservedCluster
 from ottla.operations.applications.loss_counts import committed_losses, is_committed_by_task
 from ottla.operations.applications.reports import FAILURE_KEY, Failure, InstanceReport, status_topic
-
-T = TypeVar("T")
 
 READS_MAX: Final = 8
 """How many status topics are read at once. Each read has connections of its own."""
@@ -112,8 +110,8 @@ def _unattended_backlog(snapshot: ClusterSnapshot, offsets: Mapping[TopicPartiti
     return Stall(reason, max(ages_seconds, default=unread_seconds))
 
 
-def _decode(value: bytes | None, kind: type[T]) -> T | None:
+def _decode[T](value: bytes | None, kind: type[T]) -> T | None:
     try:
         return msgspec.json.decode(value or b"", type=kind)
-    except (msgspec.DecodeError, UnicodeDecodeError):
+    except msgspec.DecodeError, UnicodeDecodeError:
         return None

@@ -5,7 +5,7 @@ A cluster shows them only until the group's position moves on. So the check that
 
 import asyncio
 from collections.abc import Collection, Iterable, Mapping
-from typing import Final, TypeAlias
+from typing import Final
 
 from ottla.client import ErrorCode, KafkaError
 from ottla.client._internal import ClusterSnapshot
@@ -21,7 +21,7 @@ log = get_logger(__name__)
 REASON: Final = "deleted before they were read"
 STORE_SECONDS: Final = 5.0
 
-Gaps: TypeAlias = dict[str, list[tuple[int, int]]]
+Gaps = dict[str, list[tuple[int, int]]]
 """By ``log_name``, sorted and disjoint ranges of offsets ``[first, end)``."""
 
 

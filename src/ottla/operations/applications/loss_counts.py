@@ -157,7 +157,7 @@ def _unpack(metadata: str) -> tuple[dict[str, int], bytes]:
     """Return the processor metadata of an offset and the bytes after it; nothing for another kind of consumer."""
     try:
         return unpack_processor_metadata(b64decode(metadata))
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return {}, b""
 
 

@@ -86,7 +86,7 @@ def after_seek(metadata: str, *, old_offset: int, new_offset: int) -> str:
     """Return the metadata to commit with an offset that an operator sets; "" for another kind of consumer."""
     try:
         entries, rest = unpack_processor_metadata(b64decode(metadata))
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return ""
     scopes = {Scope.STATE}
     if new_offset >= old_offset:

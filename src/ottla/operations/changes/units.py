@@ -5,13 +5,11 @@ import re
 from collections.abc import Mapping
 from contextlib import suppress
 from fractions import Fraction
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.model.counts import count_text
 from ottla.operations.errors import OperationError
 from ottla.operations.positions import parse_duration
-
-Text = TypeVar("Text", str, str | None)
 
 LONG_MAX: Final = 2**63 - 1
 _TIME_UNITS_MS: Final = {"ms": 1, "second": 1000, "minute": 60_000, "hour": 3_600_000, "day": 86_400_000}
@@ -44,7 +42,7 @@ def parse_byte_rate(text: str) -> int:
     return parse_size(text.removesuffix("/s"))
 
 
-def without_units(settings: Mapping[str, Text]) -> dict[str, Text]:
+def without_units[Text: (str, str | None)](settings: Mapping[str, Text]) -> dict[str, Text]:
     """Return the settings as Kafka takes them: ``retention.ms=7d`` becomes ``retention.ms=604800000``.
 
     Values without a unit stay as they are, for the broker to check. Raises ``OperationError``.

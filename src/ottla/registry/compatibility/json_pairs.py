@@ -2,14 +2,11 @@
 
 from collections.abc import Generator
 from enum import Enum
-from typing import TypeVar
 
 from msgspec import Struct
 
 from ottla.registry.compatibility.json_graph import Conjunction
 from ottla.registry.compatibility.walk import Step
-
-T = TypeVar("T")
 
 
 class Policy(Enum):
@@ -37,5 +34,5 @@ class Pair(Struct, frozen=True):
         return Pair(new, old, self.policy)
 
 
-Rule = Generator[Step[Pair, str], bool, T]
+type Rule[T] = Generator[Step[Pair, str], bool, T]
 """Steps for ``walk``, and a result."""

@@ -107,7 +107,7 @@ def _bounds(schema: Keywords, names: tuple[str, str], sign: int) -> list[tuple[f
 def _divides(step: float, multiple: float) -> bool:
     try:
         return Fraction(str(multiple)) % Fraction(str(step)) == 0
-    except (ValueError, ZeroDivisionError):  # An imported schema may have 0 or NaN.
+    except ValueError, ZeroDivisionError:  # An imported schema may have 0 or NaN.
         return step == multiple
 
 

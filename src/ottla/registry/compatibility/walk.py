@@ -9,12 +9,9 @@ in the number of pairs.
 """
 
 from collections.abc import Callable, Generator, Hashable
-from typing import Final, Generic, TypeVar
+from typing import Final
 
 from msgspec import Struct
-
-Pair = TypeVar("Pair", bound=Hashable)
-Place = TypeVar("Place")
 
 STEPS_MAX: Final = 1_000_000
 """The budget of one comparison: a few seconds, and enough for two similar schemas of the maximum size."""
@@ -23,21 +20,21 @@ PATH_CHARACTERS_MAX: Final = 500
 TOO_COMPLEX: Final = "the schemas are too complex to be compared; reduce the number of alternatives or patterns"
 
 
-class Descend(Struct, Generic[Pair, Place], frozen=True):
+class Descend[Pair: Hashable, Place](Struct, frozen=True):
     """Requires a pair to be compatible, and reports its reasons. The answer is True if it added none."""
 
     pair: Pair
     place: Place
 
 
-class Probe(Struct, Generic[Pair], frozen=True):
+class Probe[Pair: Hashable](Struct, frozen=True):
     """Asks whether a pair is compatible, and reports nothing."""
 
     pair: Pair
 
 
-Step = str | Descend[Pair, Place] | Probe[Pair]
-Steps = Generator[Step[Pair, Place], bool, None]
+type Step[Pair: Hashable, Place] = str | Descend[Pair, Place] | Probe[Pair]
+type Steps[Pair: Hashable, Place] = Generator[Step[Pair, Place], bool]
 
 
 class BudgetExceededError(Exception):
@@ -57,7 +54,9 @@ class Budget:
             raise BudgetExceededError
 
 
-def walk(rules: Callable[[Pair, Place], Steps[Pair, Place]], pair: Pair, root: Place, budget: Budget) -> list[str]:
+def walk[Pair: Hashable, Place](
+    rules: Callable[[Pair, Place], Steps[Pair, Place]], pair: Pair, root: Place, budget: Budget
+) -> list[str]:
     """Return at most ``REASONS_MAX`` reasons why a pair is incompatible. Exceeding the budget is such a reason."""
     state = _Walk(rules, root)
     try:
@@ -75,7 +74,7 @@ def shortened(path: str) -> str:
     return path if len(path) <= PATH_CHARACTERS_MAX else "..." + path[-PATH_CHARACTERS_MAX:]
 
 
-class _Frame(Struct, Generic[Pair, Place], frozen=True):
+class _Frame[Pair: Hashable, Place](Struct, frozen=True):
     """A pair that is being compared, and the numbers of assumptions and reasons when that began."""
 
     pair: Pair
@@ -85,7 +84,7 @@ class _Frame(Struct, Generic[Pair, Place], frozen=True):
     reasons: int
 
 
-class _Walk(Generic[Pair, Place]):
+class _Walk[Pair: Hashable, Place]:
     """Each method returns the answer for the frame that is on top afterwards; None if that frame has not started."""
 
     def __init__(self, rules: Callable[[Pair, Place], Steps[Pair, Place]], root: Place) -> None:

@@ -6,7 +6,7 @@ Paths, answers and error codes are those of its registry 8.x.
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from functools import partial
 from operator import attrgetter
-from typing import Any, TypeVar
+from typing import Any
 
 from starlette.requests import Request
 from starlette.responses import Response
@@ -34,9 +34,8 @@ from ottla.registry.store.subjects import Subjects
 from ottla.services.http import flag, path_value
 from ottla.services.topic_machine import TopicRecord
 
-T = TypeVar("T")
 Handler = Callable[[Request], Awaitable[Response]]
-Submit = Callable[[Callable[[], Decision[TopicRecord, T]]], Awaitable[T]]
+type Submit[T] = Callable[[Callable[[], Decision[TopicRecord, T]]], Awaitable[T]]
 
 
 class SchemasApi:
@@ -83,7 +82,7 @@ class SchemasApi:
     def _subject(self, request: Request) -> str:
         return subject_of(request, self._subjects.state)
 
-    async def _ask(self, subject: str, question: Callable[[SchemaWork], T]) -> T:
+    async def _ask[T](self, subject: str, question: Callable[[SchemaWork], T]) -> T:
         """Return the answer to a question that parses or compares schemas."""
 
         async def attempt(work: SchemaWork) -> T:
@@ -155,7 +154,7 @@ class SchemasApi:
         subject, permanent = self._subject(request), flag(request, "permanent")
         return await self._delete(request, lambda: self._subjects.delete_subject(subject, permanent=permanent))
 
-    async def _delete(self, request: Request, decide: Callable[[], Decision[TopicRecord, T]]) -> Response:
+    async def _delete[T](self, request: Request, decide: Callable[[], Decision[TopicRecord, T]]) -> Response:
         try:
             return answer(await self._submit(decide))
         except ReferenceExists as error:

@@ -7,7 +7,6 @@ names a subject that the user may not describe, except among the references of a
 from collections.abc import Callable, Collection, Iterable, Mapping
 from functools import partial
 from operator import attrgetter
-from typing import TypeVar
 
 from starlette.requests import Request
 
@@ -21,8 +20,6 @@ from ottla.security.acls.subjects import topic_of
 from ottla.services.http import HttpError, path_value
 from ottla.services.security.callers import Caller, topic
 from ottla.services.security.routes import Rule, authenticated, caller_of
-
-T = TypeVar("T")
 
 
 class SubjectAccess:
@@ -61,7 +58,7 @@ class SubjectAccess:
         ]
         return {(method, path): rule for rule, methods, paths in table for method in methods.split() for path in paths}
 
-    async def visible(self, request: Request, items: list[T], subject: Callable[[T], str]) -> list[T]:
+    async def visible[T](self, request: Request, items: list[T], subject: Callable[[T], str]) -> list[T]:
         """Return the items whose subject the caller may describe."""
         caller = caller_of(request)
         if not caller.is_restricted or await self._manages(caller):

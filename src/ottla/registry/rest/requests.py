@@ -1,7 +1,7 @@
 """What requests to the registry say: bodies, parts of the path, parameters."""
 
 from collections.abc import Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -25,8 +25,6 @@ SEARCH_MAX: Final = 1000
 TEXT_CHARACTERS_MAX: Final = 2 * RECORD_BYTES_MAX
 """A schema with more characters, white space not counted, is refused before it is parsed. The margin is for comments
 and base64, which are not stored."""
-
-T = TypeVar("T")
 
 
 class SchemaRequest(Struct, kw_only=True, rename="camel"):
@@ -115,7 +113,7 @@ def number_of(request: Request) -> int:
     return int(text)
 
 
-def page(request: Request, values: Sequence[T], *, most: int | None = None) -> Sequence[T]:
+def page[T](request: Request, values: Sequence[T], *, most: int | None = None) -> Sequence[T]:
     """Return the part of a list that ``offset`` and ``limit`` ask for; no positive limit is none, or ``most``."""
     given = {name: request.query_params.get(name, default) for name, default in (("offset", "0"), ("limit", "-1"))}
     try:

@@ -6,7 +6,7 @@ Confluent's registry: names sorted, empty values left out.
 
 import re
 from collections.abc import Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -17,8 +17,6 @@ VERSION_PROPERTY: Final = "confluent:version"
 """A property of the metadata: the version that the schema was registered as."""
 NAME: Final = re.compile(r"[A-Za-z_][A-Za-z0-9_-]{0,63}")
 MIGRATION_MODES: Final = frozenset(("UPGRADE", "DOWNGRADE", "UPDOWN"))
-
-T = TypeVar("T")
 
 
 class Metadata(Struct, frozen=True, kw_only=True, omit_defaults=True):

@@ -12,24 +12,21 @@ import asyncio
 import threading
 from collections.abc import Awaitable, Callable, Hashable, Sequence
 from functools import partial
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from ottla.registry import errors
 from ottla.registry.schemas.schema import InvalidSchema, Reference, Resolve, Schema
 from ottla.services.quotas.fairness import CURRENT_USER, FairSlots
 from ottla.services.quotas.threads import UserThreads
 
-T = TypeVar("T")
-T_co = TypeVar("T_co", covariant=True)
-
 THREADS_MAX: Final = 3
 BATCH_SECONDS_MAX: Final = 60.0
 
 
-class Task(Hashable, Protocol[T_co]):
+class Task[T](Hashable, Protocol):
     """A computation whose result depends only on the task's value and on the schemas that it resolves."""
 
-    def run(self, resolve: Resolve) -> T_co:
+    def run(self, resolve: Resolve) -> T:
         """Return the result. Raises ``InvalidSchema``."""
         ...
 
@@ -52,11 +49,11 @@ class SchemaWork:
         self._resolved: dict[Reference, Schema | None] = {}
         """The references that the outcomes depend on; None for a version that did not exist."""
 
-    def result(self, task: Task[T]) -> T:
+    def result[T](self, task: Task[T]) -> T:
         """Return the result of a task. Raises ``WorkPending``, or the task's ``InvalidSchema``."""
         return self.results([task])[0]
 
-    def results(self, tasks: Sequence[Task[T]]) -> list[T]:
+    def results[T](self, tasks: Sequence[Task[T]]) -> list[T]:
         """Return the results of several tasks; the missing ones are computed in one batch."""
         jobs = [partial(self._run, task) for task in dict.fromkeys(tasks) if task not in self._outcomes]
         if jobs and self._deferred:
@@ -101,7 +98,7 @@ class SchemaThreads:
         # Not the default executor: the other services of the process may fill that with their calls to this registry.
         self._threads = UserThreads()
 
-    async def complete(self, resolve: Resolve, attempt: Callable[[SchemaWork], Awaitable[T]]) -> T:
+    async def complete[T](self, resolve: Resolve, attempt: Callable[[SchemaWork], Awaitable[T]]) -> T:
         """Repeat ``attempt`` until all the work that it needs is done. Return its result."""
         work = SchemaWork(resolve, deferred=True)
         while True:
@@ -111,7 +108,7 @@ class SchemaThreads:
                 jobs = pending.jobs
             await self.run(jobs)
 
-    async def run(self, jobs: Sequence[Callable[[], T]]) -> list[T]:
+    async def run[T](self, jobs: Sequence[Callable[[], T]]) -> list[T]:
         """Run jobs in order in one thread. Raises ``RegistryError`` after ``BATCH_SECONDS_MAX``.
 
         A thread cannot be interrupted: on a timeout or a cancellation it finishes its current job and skips the rest.

@@ -4,7 +4,7 @@
 """
 
 from collections.abc import Iterator, Sequence
-from typing import Final, TypeVar
+from typing import Final
 
 import msgspec
 from msgspec import structs
@@ -29,9 +29,6 @@ from ottla.services.topic_machine import TopicRecord
 
 IGNORED_KEYS: Final = frozenset(("ASSOC",))
 """Records of Confluent's registry that mean nothing here; they stay in the topic."""
-
-
-T = TypeVar("T")
 
 
 class State:
@@ -222,11 +219,11 @@ def _references(stored: StoredSchema) -> Iterator[tuple[str, int]]:
         yield contexts.inside(context, reference.subject), reference.version
 
 
-def _read(value: bytes | None, kind: type[T]) -> T:
+def _read[T](value: bytes | None, kind: type[T]) -> T:
     return msgspec.json.decode(value or b"", type=kind)
 
 
-def _set(settings: dict[str | None, T], owner: str | None, value: T | None) -> None:
+def _set[T](settings: dict[str | None, T], owner: str | None, value: T | None) -> None:
     if value is None:
         settings.pop(owner, None)
     else:

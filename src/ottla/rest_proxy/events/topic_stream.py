@@ -48,7 +48,7 @@ class TopicStream:
         self._partitions: list[TopicPartition] = []
         """Those that are assigned."""
 
-    async def chunks(self, start: Start) -> AsyncGenerator[bytes, None]:
+    async def chunks(self, start: Start) -> AsyncGenerator[bytes]:
         """Yield whole events. After the first chunk, an error of the cluster is the last event."""
         async with self._consumer:
             self._cursor = start if isinstance(start, Cursor) else await self._cursor_at(start)

@@ -139,7 +139,7 @@ def _is_envelope(body: bytes) -> bool:
         return False
     try:
         msgspec.json.decode(body, type=Envelope)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return False
     return True
 
@@ -149,7 +149,7 @@ def _field(body: bytes, path: str) -> Raw:
     try:
         for name in path.split("."):
             content = _field_decoder(name).decode(content).content
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         content = NULL
     if content == NULL:
         raise HttpError(422, f"key_field: the body is not JSON with a value at {path}")

@@ -156,9 +156,7 @@ async def _slices(content: bytes) -> AsyncIterator[bytes]:
         yield content[start : start + CHUNK_BYTES]
 
 
-async def _reports(
-    call: Call, target: "_Target", chunks: AsyncIterator[bytes], held: int
-) -> AsyncGenerator[bytes, None]:
+async def _reports(call: Call, target: "_Target", chunks: AsyncIterator[bytes], held: int) -> AsyncGenerator[bytes]:
     """Yield the reports for each chunk. An error that ends the stream is the last report."""
     splitter = ObjectSplitter()
     bytes_max = call.proxy.settings.values[BODY_BYTES]
@@ -212,7 +210,7 @@ def _lines(reports: Sequence[DeliveryReport | HttpError]) -> bytes:
 class _ReportStream(Response):
     """Reads the rest of the request while it responds. ``StreamingResponse`` would discard the body."""
 
-    def __init__(self, first: bytes, others: AsyncGenerator[bytes, None]) -> None:
+    def __init__(self, first: bytes, others: AsyncGenerator[bytes]) -> None:
         super().__init__(media_type=JSON)
         del self.headers["content-length"]
         self._first = first

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Mapping
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import parse_qsl
 
 import msgspec
@@ -20,8 +20,6 @@ from ottla.rest_proxy.settings import RestSettings
 from ottla.services.http import HttpError, json_response, path_value
 from ottla.services.security.callers import Caller
 from ottla.services.security.routes import HttpRoute, authenticated, caller_of
-
-T = TypeVar("T")
 
 BODY_SECONDS: Final = 60.0
 """How long a client may take to send a body."""
@@ -81,7 +79,7 @@ class Call(Struct, frozen=True, kw_only=True):
         number: int = self.request.path_params[name]
         return number
 
-    def query(self, kind: type[T]) -> T:
+    def query[T](self, kind: type[T]) -> T:
         """Return the query parameters as a struct. Raises ``HttpError`` 400."""
         parameters: dict[str, str] = {}
         for name, value in self.request.query_params.multi_items():
@@ -99,7 +97,7 @@ class Call(Struct, frozen=True, kw_only=True):
         parameters: dict[str, str] = dict(parse_qsl(text, keep_blank_values=True, encoding="latin-1"))
         return parameters[name].encode("latin-1")
 
-    async def body(self, kind: type[T]) -> T:
+    async def body[T](self, kind: type[T]) -> T:
         """Return a JSON body without records as a struct; an empty one is ``{}``. Raises ``HttpError``."""
         content = await self.content()
         if len(content) > PARAMETERS_BYTES_MAX:
@@ -173,7 +171,7 @@ class Endpoint(Struct, frozen=True):
         return HttpRoute(self.method, self.path, authenticated, respond, is_change=self.is_change)
 
 
-def decode(content: bytes, kind: type[T]) -> T:
+def decode[T](content: bytes, kind: type[T]) -> T:
     """Return JSON as a struct. Raises ``HttpError`` 400 if it is malformed, and 422 if it has another shape."""
     try:
         return msgspec.json.decode(content, type=kind)

@@ -68,9 +68,7 @@ def _start(text: str) -> Start:
         raise HttpError(400, f"a stream starts at latest, at earliest, or after an event: {error}") from None
 
 
-async def _in_place(
-    places: Places, user: str | None, chunks: AsyncGenerator[bytes, None]
-) -> AsyncGenerator[bytes, None]:
+async def _in_place(places: Places, user: str | None, chunks: AsyncGenerator[bytes]) -> AsyncGenerator[bytes]:
     places.take(user)
     try:
         async with aclosing(chunks):

@@ -9,7 +9,7 @@ from collections.abc import AsyncIterator, Coroutine, Iterable, Iterator, Mappin
 from concurrent.futures import Future
 from contextlib import contextmanager, suppress
 from threading import Thread
-from typing import TYPE_CHECKING, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final
 
 from ottla.runtime.buckets.bucket import PART_BYTES, StoredObject, check_name, errors_at
 from ottla.runtime.buckets.watchdog import Progress, UploadWatchdog
@@ -30,8 +30,6 @@ _SMALL_BYTES: Final = 16 * 1024
 """A body of this size is sent at once, so its put times out like any other request."""
 _UNPARSABLE_KEY: Final = re.compile(r"contained empty path segment|illegal character sequence")
 _CONTROL_CHARACTER: Final = re.compile(r"[\x00-\x1f\x7f]")
-
-T = TypeVar("T")
 
 
 class CloudBucket:
@@ -178,7 +176,7 @@ class CloudBucket:
             yield
 
 
-def _run_blocking(upload: Coroutine[Any, Any, T]) -> T:
+def _run_blocking[T](upload: Coroutine[Any, Any, T]) -> T:
     """Return the result of an upload. ``obstore``'s blocking calls cannot be cancelled, so it gets an event loop."""
     outcome: Future[T] = Future()
 

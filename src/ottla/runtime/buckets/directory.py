@@ -13,7 +13,7 @@ from contextlib import contextmanager, suppress
 from functools import partial
 from pathlib import Path
 from stat import S_ISREG, S_IWGRP
-from typing import BinaryIO, Final, Protocol, TypeVar
+from typing import BinaryIO, Final, Protocol
 from zlib import crc32
 
 from ottla.runtime.buckets.bucket import StoredObject, check_name, errors_at
@@ -24,8 +24,6 @@ _THREADS: Final = 8
 _COPY_BYTES: Final = 1024 * 1024
 _SHARED_PARTIAL: Final = ".ottla-partial"
 EXCLUSIVE_PARTIAL: Final = ".partial"
-
-T = TypeVar("T")
 
 
 class AllowedPaths(Protocol):
@@ -231,7 +229,7 @@ class DirectoryBucket:
                 kind = ObjectNotFoundError if isinstance(error, FileNotFoundError) else ObjectStoreError
                 raise kind(error.strerror or str(error)) from None
 
-    async def _in_thread(self, call: Callable[..., T], *arguments: object) -> T:
+    async def _in_thread[T](self, call: Callable[..., T], *arguments: object) -> T:
         return await asyncio.get_running_loop().run_in_executor(self._threads, call, *arguments)
 
 

@@ -11,7 +11,7 @@ upload has none of them. Instead the watchdog ends it for one of two reasons:
 import asyncio
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from ottla.runtime.object_store import ObjectStoreError
 from ottla.runtime.supervisor import Supervisor
@@ -20,8 +20,6 @@ SLOWEST_BYTES_PER_SECOND: Final = 16 * 1024
 """The share of one request when twenty have a link of 2.6 Mbit/s."""
 _PROBES_PER_TIMEOUT: Final = 10
 _OVERDUE_NAMES_MAX: Final = 1000
-
-T = TypeVar("T")
 
 
 class Progress:
@@ -58,7 +56,7 @@ class UploadWatchdog:
         self._overdue: dict[str, int] = {}
         """For each object, the number of attempts that were ended for the second reason."""
 
-    async def run(self, name: str, request_bytes: int, send: Callable[[Progress], Coroutine[Any, Any, T]]) -> T:
+    async def run[T](self, name: str, request_bytes: int, send: Callable[[Progress], Coroutine[Any, Any, T]]) -> T:
         """Return the result of an upload whose requests have at most ``request_bytes`` each.
 
         Raises its error, or a retriable ``ObjectStoreError`` after cancelling it.

@@ -68,7 +68,7 @@ def _read_unless_expiring(path: Path, now: datetime) -> _KeyStore | None:
         key, certificate = serialization.load_pem_private_key(pem, None), x509.load_pem_x509_certificate(pem)
     except FileNotFoundError:
         return None
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         key = None
     if not isinstance(key, ec.EllipticCurvePrivateKey):
         raise ValueError(f"{path} is not a key store that Ottla has written; delete it to get a new one")

@@ -5,7 +5,7 @@ Java's and C clients, a certificate is not refused because it lacks an extension
 """
 
 from collections.abc import Callable
-from typing import TYPE_CHECKING, TypeVar
+from typing import TYPE_CHECKING
 
 from msgspec import Struct
 
@@ -13,8 +13,6 @@ from ottla.settings.errors import ConfigError, SettingError
 
 if TYPE_CHECKING:
     from ssl import SSLContext
-
-_Result = TypeVar("_Result")
 
 
 class Tls(Struct, frozen=True, kw_only=True):
@@ -93,7 +91,7 @@ class Tls(Struct, frozen=True, kw_only=True):
             data += "\n" + pem.with_line_breaks(self.ca_data)
         try:
             return ssl.create_default_context(cafile=file, capath=directory, cadata=data or None)
-        except (OSError, ValueError):
+        except OSError, ValueError:
             _require_pem(ca_file=file)
             source = f"ca_file={file!r}" if file else "ca_data"
             raise ConfigError(f"{source} contains no PEM certificate") from None
@@ -138,7 +136,7 @@ def relax_verification(context: "SSLContext") -> None:
     context.verify_flags |= ssl.VERIFY_X509_PARTIAL_CHAIN
 
 
-def _from_store(argument: str, file: str | None, read: Callable[[bytes], _Result]) -> _Result | None:
+def _from_store[Result](argument: str, file: str | None, read: Callable[[bytes], Result]) -> Result | None:
     """Return what ``read`` finds in a JKS or PKCS12 store, or None for any other file. Raises ``ConfigError``."""
     from ottla.security.tls.key_stores import is_key_store  # noqa: PLC0415 - for clients that encrypt
 

@@ -1,6 +1,6 @@
 """Checks of new ACLs and of filters. Those that Apache Kafka has too use its messages."""
 
-from typing import Protocol, TypeVar
+from typing import Protocol
 
 from ottla.security.acls.hosts import network_of
 from ottla.security.acls.model import (
@@ -15,10 +15,8 @@ from ottla.security.acls.model import (
 )
 from ottla.wire.errors import ErrorCode, KafkaError
 
-CodeT = TypeVar("CodeT", ResourceType, PatternType, Operation, Permission)
 
-
-def parse_code(kind: type[CodeT], code: int) -> CodeT:
+def parse_code[CodeT: (ResourceType, PatternType, Operation, Permission)](kind: type[CodeT], code: int) -> CodeT:
     """Return the member of ``kind`` for a code in a request. Raises INVALID_REQUEST."""
     try:
         return kind(code)

@@ -3,7 +3,7 @@
 import math
 from collections.abc import Iterable, Iterator, Mapping
 from enum import IntEnum
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from ottla.security.quotas.keys import (
     CLIENT_ID,
@@ -34,7 +34,7 @@ class QuotaEntity(NamedTuple):
         return cls(tuple((entity_type, names[entity_type]) for entity_type in sorted(names)))
 
 
-Quotas: TypeAlias = Mapping[QuotaEntity, Mapping[str, float]]
+type Quotas = Mapping[QuotaEntity, Mapping[str, float]]
 
 
 class Limit(NamedTuple):

@@ -99,7 +99,7 @@ def read_token(token: str) -> tuple[dict[str, Any], dict[str, Any]]:
     try:
         header, claims, _signature = token.split(".")
         return _json_object(header), _json_object(claims)
-    except (ValueError, msgspec.DecodeError, RecursionError):
+    except ValueError, msgspec.DecodeError, RecursionError:
         raise invalid_token("it is not a JSON Web Token") from None
 
 

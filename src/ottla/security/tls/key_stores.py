@@ -128,7 +128,7 @@ def _reporting_corruption() -> Iterator[None]:
         yield
     except StoreError:
         raise
-    except (ValueError, IndexError):
+    except ValueError, IndexError:
         raise StoreError("the store is truncated or corrupt") from None
 
 

@@ -46,7 +46,7 @@ def read(content: bytes, password: str | None) -> Contents:
     except pbe.UnknownAlgorithm as unknown:
         try:
             return _read_with_cryptography(content, password)
-        except (ImportError, ValueError):
+        except ImportError, ValueError:
             raise StoreError(f"the store's password is wrong, or {unknown}") from None
 
 

@@ -3,13 +3,11 @@
 import asyncio
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import msgpack
 
 from ottla.services.pool.channel import Channel, Handler, Hung, Start, typed_handler
-
-T = TypeVar("T")
 
 
 class JobContext:
@@ -25,7 +23,7 @@ class JobContext:
         self._serving = asyncio.Event()
         self._cancellable: asyncio.Task[Any] | None = None
 
-    def specification(self, kind: type[T]) -> T:
+    def specification[T](self, kind: type[T]) -> T:
         """Return the specification that the owner has given to the job."""
         return msgpack.decode(self._start.specification, type=kind)
 
@@ -34,7 +32,7 @@ class JobContext:
         self._handler = typed_handler(request_type, handle)
         self._serving.set()
 
-    async def call(self, request: object, reply_type: type[T]) -> T:
+    async def call[T](self, request: object, reply_type: type[T]) -> T:
         """Return the reply of the owner's handler. Raises ``RemoteError`` if the handler raises."""
         reply = await self._channel.call(self._start.run_id, msgpack.encode(request))
         return msgpack.decode(reply, type=reply_type)

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable
-from typing import Any, TypeVar
+from typing import Any
 
 from msgspec import msgpack
 
@@ -11,8 +11,6 @@ from ottla.services.pool.channel import Handler, Stop, typed_handler
 from ottla.services.pool.errors import JobHungError, JobUnavailableError, RemoteError
 from ottla.services.pool.pool import WorkerPool
 from ottla.services.pool.process import Run
-
-T = TypeVar("T")
 
 
 class Job:
@@ -68,7 +66,7 @@ class Job:
                     return None
             await wait_for(self._stopping, seconds)
 
-    async def call(self, request: object, reply_type: type[T], *, seconds: float) -> T:
+    async def call[T](self, request: object, reply_type: type[T], *, seconds: float) -> T:
         """Return the job's reply. Raises ``TimeoutError``, ``JobUnavailableError`` or ``RemoteError``."""
         run = self._run
         if run is None or run.ended.done():

@@ -2,13 +2,10 @@
 
 from collections.abc import Callable
 from concurrent.futures import Future, ThreadPoolExecutor
-from typing import Final, ParamSpec, TypeVar
+from typing import Final
 from weakref import WeakValueDictionary
 
 from ottla.services.quotas.fairness import CURRENT_USER
-
-P = ParamSpec("P")
-T = TypeVar("T")
 
 USER_THREADS_MAX: Final = 6
 
@@ -24,7 +21,7 @@ class UserThreads(ThreadPoolExecutor):
         super().__init__()
         self._by_user: WeakValueDictionary[str, ThreadPoolExecutor] = WeakValueDictionary()
 
-    def submit(self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
+    def submit[**P, T](self, fn: Callable[P, T], /, *args: P.args, **kwargs: P.kwargs) -> Future[T]:
         if (user := CURRENT_USER.get()) is None:
             return super().submit(fn, *args, **kwargs)
         threads = self._by_user.setdefault(user, ThreadPoolExecutor(USER_THREADS_MAX, "user"))

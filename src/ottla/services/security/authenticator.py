@@ -210,7 +210,7 @@ def _principal_of(token: str, claim: str = "sub") -> str | None:
     """Return the subject of a token that Kafka has accepted, if it is a JSON Web Token."""
     try:
         subject = msgspec.json.decode(urlsafe_b64decode(token.split(".")[1] + "=="), type=dict).get(claim)
-    except (IndexError, ValueError):
+    except IndexError, ValueError:
         return None
     return user_principal(subject) if isinstance(subject, str) else None
 

@@ -6,12 +6,9 @@ attempt counts from its start, so concurrent ones cannot exceed the limit, and a
 
 from collections.abc import Collection, Sequence
 from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address, ip_network
-from typing import Final, TypeVar
+from typing import Final
 
 from msgspec import Struct
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 WINDOW_SECONDS: Final = 300.0
 PER_USER_MAX: Final = 10
@@ -147,7 +144,7 @@ def _wait_seconds(guesses: Sequence[_Guess], user: bytes, now: float) -> float:
     return 0.0
 
 
-def _put(entries: dict[K, V], key: K, value: V, size_max: int) -> None:
+def _put[K, V](entries: dict[K, V], key: K, value: V, size_max: int) -> None:
     """Make an entry the most recent one. Beyond the limit, drop the least recent."""
     entries.pop(key, None)
     entries[key] = value

@@ -8,7 +8,7 @@ Refusals and changes are written to the audit log here, so that no handler can f
 import asyncio
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import ExitStack, contextmanager
-from typing import Any, Final, Protocol, TypeVar
+from typing import Any, Final, Protocol
 
 from starlette.requests import HTTPConnection, Request
 from starlette.responses import Response
@@ -24,8 +24,6 @@ from ottla.services.security.callers import UNRESTRICTED, Caller
 
 log = get_logger(__name__)
 
-ConnectionT = TypeVar("ConnectionT", bound=HTTPConnection)
-ResultT = TypeVar("ResultT")
 Handler = Callable[[Request], Awaitable[Response]]
 Rule = Callable[[Caller, Any], Awaitable[None]]
 """Takes the caller and the ``Request`` or ``WebSocket``, and raises ``HttpError`` 403 to refuse it."""
@@ -115,7 +113,7 @@ def require_rules(routes: Iterable[BaseRoute]) -> None:
             raise TypeError(f"{route!r} declares no authorization rule")
 
 
-def _checked(
+def _checked[ConnectionT: HTTPConnection, ResultT](
     rule: Rule, handler: Callable[[ConnectionT], Awaitable[ResultT]]
 ) -> Callable[[ConnectionT], Awaitable[ResultT]]:
     async def handle(request: ConnectionT) -> ResultT:

@@ -55,7 +55,7 @@ class TlsAcceptor:
         def accept(listening: socket.socket) -> None:
             try:
                 connection, _ = listening.accept()
-            except (BlockingIOError, ConnectionError):
+            except BlockingIOError, ConnectionError:
                 return
             except OSError as error:  # No file descriptor is left, and the socket stays readable.
                 log.warning("a connection could not be accepted", reason=error.strerror)

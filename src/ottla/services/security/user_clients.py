@@ -7,7 +7,7 @@ import asyncio
 from collections import Counter
 from collections.abc import Awaitable, Callable, Mapping
 from time import monotonic
-from typing import Any, Final, Generic, Protocol, TypeVar
+from typing import Any, Final, Protocol
 from weakref import WeakValueDictionary
 
 from msgspec import Struct
@@ -31,10 +31,9 @@ class Startable(Protocol):
     async def stop(self) -> None: ...
 
 
-ClientsT = TypeVar("ClientsT", bound=Startable)
-
-
-class _Session(Struct, Generic[ClientsT]):
+class _Session[ClientsT: Startable](
+    Struct,
+):
     """The clients for one password or token."""
 
     user: str | None
@@ -42,7 +41,7 @@ class _Session(Struct, Generic[ClientsT]):
     used_at: float
 
 
-class UserClients(Generic[ClientsT]):
+class UserClients[ClientsT: Startable]:
     """Nothing is shared between users, so no cache can show one user the data of another, and no user waits for one."""
 
     def __init__(self, make: Callable[[Caller], Awaitable[ClientsT]]) -> None:

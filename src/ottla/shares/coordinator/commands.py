@@ -1,6 +1,6 @@
 """The commands of the share coordinator. Each applies to one share partition."""
 
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -31,4 +31,4 @@ class Delete(Struct, frozen=True):
     """Remove the state, if there is any."""
 
 
-StateCommand: TypeAlias = Initialize | Read | StateUpdate | ReadSummary | Delete
+type StateCommand = Initialize | Read | StateUpdate | ReadSummary | Delete

@@ -5,7 +5,7 @@ is its last snapshot with the updates after it. A tombstone has the key of a sna
 """
 
 from collections.abc import Callable, Iterable
-from typing import Final, NamedTuple, Protocol, TypeVar
+from typing import Final, NamedTuple, Protocol
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -23,8 +23,6 @@ UNSET: Final = -1
 _SNAPSHOT_TYPE: Final = b"\x00\x00"
 _UPDATE_TYPE: Final = b"\x00\x01"
 _VERSION_0: Final = b"\x00\x00"
-
-MessageT = TypeVar("MessageT")
 
 
 class ShareUpdate(Struct, frozen=True, kw_only=True):
@@ -129,7 +127,7 @@ def decode_record(key: bytes, value: bytes | None) -> ShareRecord | None:
     return ShareRecord(share_key, _snapshot_of(decode(ShareSnapshotValue, value[2:], 0)))
 
 
-def batch_messages(batches: Iterable[StateBatch], message: Callable[..., MessageT]) -> list[MessageT]:
+def batch_messages[MessageT](batches: Iterable[StateBatch], message: Callable[..., MessageT]) -> list[MessageT]:
     """Return the batches as instances of ``message``, a class with the fields of ``BatchMessage``."""
     return [
         message(first_offset=first, last_offset=last, delivery_state=state, delivery_count=count)

@@ -7,7 +7,7 @@ Invariants:
 """
 
 from collections.abc import Callable, Iterable
-from typing import TypeAlias, assert_never
+from typing import assert_never
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -20,7 +20,7 @@ from ottla.shares.state import SharePartitionKey, ShareState, StateSummary, Stat
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.share_losses import NO_LOSSES
 
-ShareDecision: TypeAlias = Decision[ShareRecord, object]
+type ShareDecision = Decision[ShareRecord, object]
 
 
 class _Entry(Struct, kw_only=True):

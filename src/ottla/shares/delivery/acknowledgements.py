@@ -3,15 +3,13 @@
 from collections.abc import Iterable
 from enum import IntEnum
 from itertools import groupby
-from typing import NamedTuple, TypeAlias
+from typing import NamedTuple
 
 from ottla.shares.state import SharePartitionKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.messages import share_acknowledge_request, share_fetch_request
 
-AcknowledgementBatch: TypeAlias = (
-    share_fetch_request.AcknowledgementBatch | share_acknowledge_request.AcknowledgementBatch
-)
+type AcknowledgementBatch = share_fetch_request.AcknowledgementBatch | share_acknowledge_request.AcknowledgementBatch
 """An acknowledgement as a request has it: with one type for all offsets, or one for each."""
 
 

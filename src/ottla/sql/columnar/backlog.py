@@ -5,7 +5,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import cache
 from importlib.util import find_spec
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Final
 
 from ottla.runtime.garbage_collector import reuse_large_buffers
 from ottla.runtime.logging import get_logger
@@ -20,8 +20,6 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
-R = TypeVar("R")
-T = TypeVar("T")
 
 BACKLOG_RECORDS_MIN: Final = 10_000
 """A task has a backlog when it has taken so many records without catching up."""
@@ -82,14 +80,14 @@ class Backlog:
         """Return the records for the sink of a query without an aggregation."""
         return None if self._path is None or len(batch) < PART_RECORDS_MIN else self._compute(self._path.results, batch)
 
-    def _compute(self, function: Callable[[Batch], T], batch: Batch) -> T | None:
+    def _compute[T](self, function: Callable[[Batch], T], batch: Batch) -> T | None:
         if not batch.is_deferred:
             return None
         if (result := self._attempt(function, batch)) is not None:
             self._unusual_batches = 0
         return result
 
-    def _attempt(self, function: Callable[[R], T], records: R) -> T | None:
+    def _attempt[R, T](self, function: Callable[[R], T], records: R) -> T | None:
         """Call a method of the path. It has no effects, so after any failure the general path can take the records."""
         try:
             return function(records)

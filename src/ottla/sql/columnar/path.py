@@ -2,7 +2,7 @@
 
 from collections.abc import Mapping, Sequence
 from functools import reduce
-from typing import Any, TypeVar, cast
+from typing import Any, cast
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -21,8 +21,6 @@ from ottla.sql.formats.schemas import Schemas
 from ottla.sql.plan import ir, steps
 from ottla.sql.plan.relation import ROWTIME, Relation
 from ottla.streams.batch import Batch, Deferred, Input, Serialized
-
-T = TypeVar("T")
 
 
 class _Decoded(Struct, frozen=True):
@@ -58,7 +56,7 @@ class _Rows(Struct, frozen=True):
     def record_indexes(self) -> Sequence[int]:
         return range(self.count) if self.indexes is None else arrays.to_list(self.indexes)
 
-    def own(self, column: Sequence[T]) -> list[T]:
+    def own[T](self, column: Sequence[T]) -> list[T]:
         """Return the items of the rows' records."""
         return take(column, self.record_indexes())
 

@@ -46,7 +46,7 @@ class KeyLookups:
             with leased(self.lease) as local:
                 self._partitions.local = local
                 return await selected_rows(plan, table, _FAIL_ON_OVERFLOW)
-        except (StoreUnavailableError, NumberOverflow):  # Only the worker can report an overflow.
+        except StoreUnavailableError, NumberOverflow:  # Only the worker can report an overflow.
             return None
 
     @cached_property

@@ -154,7 +154,7 @@ class PushQuery:
         try:
             async with asyncio.timeout(CONFIRMATION_SECONDS):
                 ends = await self._consumer.end_offsets(self._ends)
-        except (OSError, KafkaError):
+        except OSError, KafkaError:
             return False
         return all(self._consumer.position(partition) >= end for partition, end in ends.items())
 

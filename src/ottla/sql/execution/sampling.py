@@ -62,7 +62,7 @@ class TopicScan:
         self.is_incomplete = False
         """True if the time ran out before the end of a topic."""
 
-    async def values(self, name: str) -> AsyncGenerator[list[Sampled], None]:
+    async def values(self, name: str) -> AsyncGenerator[list[Sampled]]:
         """Yield the values up to the current end offsets, in batches. Raises ``KafkaError``."""
         async with aclosing(self._batches(name)) as batches:
             async for batch in batches:
@@ -98,7 +98,7 @@ class TopicScan:
             shortfall = f"the search for them ended after {SCAN_SECONDS_MAX:g} s"
         return LookAhead(values=tuple(map(Sampled, unusual.found)), shortfall=shortfall)
 
-    async def _batches(self, name: str, records_max: int | None = None) -> AsyncGenerator[RecordBatch, None]:
+    async def _batches(self, name: str, records_max: int | None = None) -> AsyncGenerator[RecordBatch]:
         with metered(self._meter):
             consumer = _consumer(self._cluster, name)
         value_counts: Counter[int] = Counter()

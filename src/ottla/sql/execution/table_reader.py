@@ -31,7 +31,7 @@ class TableReader:
 
     async def rows(
         self, keys: Sequence[Sequence[Any]] | None, starts: tuple[int, int], *, stale: bool
-    ) -> AsyncGenerator[tuple[Any, ...], None]:
+    ) -> AsyncGenerator[tuple[Any, ...]]:
         """Yield the rows of all keys, or at least of some. Raises ``StoreUnavailableError``.
 
         ``starts`` is a range that includes the wanted windows. ``stale`` allows reads from standby replicas.

@@ -43,7 +43,7 @@ def decoder(schema: RegisteredSchema, message: tuple[int, ...]) -> Convert:
     def decode(payload: bytes) -> Any:
         try:
             return read(payload)
-        except (EOFError, IndexError):
+        except EOFError, IndexError:
             raise ValueError(f"the bytes do not match schema {schema.label}") from None
 
     return bytes if is_bare_bytes(declared) else decode

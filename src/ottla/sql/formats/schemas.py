@@ -8,7 +8,7 @@ the rules), and ``Schemas.register`` finds the writer schemas that ``Schemas.fet
 import asyncio
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 from uuid import UUID
 
 from ottla.formats.contracts.enforcement import require_write_rules
@@ -29,7 +29,6 @@ from ottla.sql.errors import SqlError
 URL: Final = "schema.registry.url"
 REGISTRY_DEFAULTS: Final = {"retries.wait.ms": 100}
 """Statements should fail promptly, and queries back off by themselves."""
-T = TypeVar("T")
 
 
 class WriterSchema(NamedTuple):
@@ -101,7 +100,7 @@ class Schemas:
         """Return a fetched schema. Raises ``SchemaNeeded``, and ``ValueError`` for one that does not exist."""
         return self._cache.get(name, subject)
 
-    def readers(
+    def readers[T](
         self,
         topic: str,
         part: Part,

@@ -130,7 +130,7 @@ async def _end_offsets(topics: set[str], admin: Admin) -> EndOffsets | None:
     try:
         for topic in (await admin.find_topics(topics)).values():
             ends[topic.name] = [end for _, end in (await admin.offsets(topic)).values()]
-    except (KafkaError, OSError):  # The statement has succeeded anyway.
+    except KafkaError, OSError:  # The statement has succeeded anyway.
         return None
     return ends
 

@@ -30,7 +30,7 @@ _PSEUDO_COLUMNS: Final = frozenset({ROWTIME, ROWPARTITION, ROWOFFSET, WINDOWSTAR
 
 Path = tuple[str, ...]
 """A column and the fields within it, in upper case and without subscripts: ``items[1]->price`` is (ITEMS, PRICE)."""
-Scanner = Callable[[str], AsyncGenerator[Sequence[Sampled], None]]
+Scanner = Callable[[str], AsyncGenerator[Sequence[Sampled]]]
 """Takes the name of a topic, and yields its values in batches."""
 
 

@@ -112,7 +112,7 @@ async def _detect(topic: str, part: Part, sample: Sequence[Sampled], schemas: Sc
     def matches(data: bytes, headers: Headers) -> bool:
         try:
             return checkers.read_record(part, data, headers)
-        except (ValueError, SchemaNeeded):
+        except ValueError, SchemaNeeded:
             return False
 
     return await asyncio.to_thread(detect, part, sample, matches)

@@ -3,7 +3,7 @@
 import re
 from bisect import bisect_left
 from collections.abc import Callable, Mapping
-from typing import Final, NoReturn, TypeVar
+from typing import Final, NoReturn
 
 from msgspec import Struct
 
@@ -11,8 +11,6 @@ from ottla.formats.types.model import DataType
 from ottla.sql.errors import Position, SqlError
 from ottla.sql.parser.lexer import Token, with_numbers_apart
 from ottla.sql.types import UNIT_MS, Dialect
-
-T = TypeVar("T")
 
 NESTING_MAX: Final = 50
 """How deep parentheses, CASE and types may be nested."""
@@ -98,7 +96,7 @@ class Cursor:
         found = self.next.text if self.next.kind == "end" else repr(self.next.text[:80])
         raise SqlError(f"{expectation}, found {found}", self.at)
 
-    def nested(self, parse: Callable[["Cursor"], T]) -> T:
+    def nested[T](self, parse: Callable[["Cursor"], T]) -> T:
         """Parse what may contain itself."""
         self.depth += 1
         if self.depth > NESTING_MAX:
@@ -107,7 +105,7 @@ class Cursor:
         self.depth -= 1
         return result
 
-    def with_numbers_apart(self, start: int, parse: Callable[["Cursor"], T]) -> T | None:
+    def with_numbers_apart[T](self, start: int, parse: Callable[["Cursor"], T]) -> T | None:
         """Parse the tokens from ``start`` to here again, with ``1x`` as ``1 x``. None: they have no such reading."""
         tokens = self._tokens[start : self.index]
         apart = with_numbers_apart(tokens)
@@ -120,7 +118,7 @@ class Cursor:
             return None
         return result if cursor.next.kind == "end" else None
 
-    def listed(self, parse: Callable[["Cursor"], T], closing: str | None = None) -> tuple[T, ...]:
+    def listed[T](self, parse: Callable[["Cursor"], T], closing: str | None = None) -> tuple[T, ...]:
         """Parse items that commas separate. With a ``closing`` sign, take that too; then there may be none."""
         if closing is not None and self.accept(closing):
             return ()

@@ -6,7 +6,7 @@ Connect stores the connectors, so nothing is written to the command topic. All m
 
 import asyncio
 from contextlib import suppress
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 import msgspec
@@ -22,8 +22,6 @@ from ottla.sql.errors import SqlError
 from ottla.sql.parser.statement_ast import CreateConnector, DropConnector
 from ottla.sql.rest.entities import Entity, warning
 from ottla.sql.server_settings import CONNECT_URL
-
-T = TypeVar("T")
 
 CONNECT_SECONDS: Final = 5.0
 READ_SECONDS: Final = 50.0
@@ -142,7 +140,7 @@ class Connectors:
             return password_settings(await self._read(list[Entity], "GET", path))
         return []
 
-    async def _read(self, shape: type[T], method: str, path: str, body: Any = None) -> T:
+    async def _read[T](self, shape: type[T], method: str, path: str, body: Any = None) -> T:
         response = await self._request(method, path, body)
         _check(response)
         try:

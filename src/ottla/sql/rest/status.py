@@ -63,7 +63,7 @@ class StatusRoutes:
         try:
             await self._engine.cluster.admin.describe_cluster()
             reachable = True
-        except (KafkaError, OSError):
+        except KafkaError, OSError:
             reachable = False
         details = {
             "metastore": {"isHealthy": ready},

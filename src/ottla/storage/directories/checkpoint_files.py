@@ -170,7 +170,7 @@ def take_clean_shutdown(disk: Disk, directory: str) -> int | None:
     disk.sync_directory(directory)
     try:
         return int(json.loads(data)["brokerEpoch"])
-    except (ValueError, KeyError, TypeError):
+    except ValueError, KeyError, TypeError:
         return -1
 
 
@@ -197,7 +197,7 @@ def read_running(disk: Disk, directory: str) -> int:
     try:
         found = json.loads(disk.read_file(os.path.join(directory, RUNNING)))
         return int(found["brokerEpoch"]) if boot and (found["boot"], found["original"]) == (boot, original) else -1
-    except (FileNotFoundError, ValueError, KeyError, TypeError):
+    except FileNotFoundError, ValueError, KeyError, TypeError:
         return -1
 
 

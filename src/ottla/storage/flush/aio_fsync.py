@@ -103,7 +103,7 @@ class KernelSync:
             queue = cls(ctypes, calls, context)
             if queue._set_up():
                 return queue
-        except (ImportError, OSError, AttributeError):
+        except ImportError, OSError, AttributeError:
             pass
         return None
 

@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from functools import partial
 from operator import attrgetter
-from typing import Final, Protocol, TypeAlias
+from typing import Final, Protocol
 
 from ottla.keys.erasure import Erasures, is_of, key_hash
 from ottla.keys.erasure_request import Erasure
@@ -38,7 +38,7 @@ from ottla.wire.errors import KafkaError
 
 _log = get_logger("ottla.storage.keys")
 
-Part: TypeAlias = Buffer | Run
+type Part = Buffer | Run
 _start: Final = attrgetter("start")
 _end: Final = attrgetter("end")
 

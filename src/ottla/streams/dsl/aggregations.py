@@ -15,7 +15,7 @@ from datetime import datetime, time
 from decimal import Decimal
 from functools import partial
 from types import GenericAlias
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from ottla.formats.serdes import JSON, JsonSerde, Serde
 from ottla.streams.dsl.flow import Flow, Kind, is_model_class, serde_or, synchronous
@@ -27,14 +27,10 @@ from ottla.streams.operators.context import reject_coroutine
 from ottla.streams.processors.ttl import Ttl
 from ottla.streams.values.declared import is_untyped
 
-R = TypeVar("R")
-V = TypeVar("V")
-W = TypeVar("W")
-
 Expiry = Duration | Ttl | None
 
 
-class ReadyAggregations(Generic[R, V]):
+class ReadyAggregations[R, V]:
     """The aggregations of values of type ``V`` into a table with keys of type ``R``.
 
     Each takes an optional function that selects what to aggregate. A record for which it returns None is left out.
@@ -44,7 +40,7 @@ class ReadyAggregations(Generic[R, V]):
     @overload
     def sum(self, *, name: str, value: Kind[V] = None, ttl: Expiry = None) -> Table[R, V]: ...
     @overload
-    def sum(
+    def sum[W](
         self, function: Callable[[V], W | None], *, name: str, value: Kind[W] = None, ttl: Expiry = None
     ) -> Table[R, W]: ...
     def sum(
@@ -76,7 +72,7 @@ class ReadyAggregations(Generic[R, V]):
     @overload
     def min(self, *, name: str, value: Kind[V] = None, ttl: Expiry = None) -> Table[R, V]: ...
     @overload
-    def min(
+    def min[W](
         self, function: Callable[[V], W | None], *, name: str, value: Kind[W] = None, ttl: Expiry = None
     ) -> Table[R, W]: ...
     def min(
@@ -88,7 +84,7 @@ class ReadyAggregations(Generic[R, V]):
     @overload
     def max(self, *, name: str, value: Kind[V] = None, ttl: Expiry = None) -> Table[R, V]: ...
     @overload
-    def max(
+    def max[W](
         self, function: Callable[[V], W | None], *, name: str, value: Kind[W] = None, ttl: Expiry = None
     ) -> Table[R, W]: ...
     def max(
@@ -102,7 +98,7 @@ class ReadyAggregations(Generic[R, V]):
         self, *, name: str, last: int | None = None, value: Kind[list[V]] = None, ttl: Expiry = None
     ) -> Table[R, list[V]]: ...
     @overload
-    def collect(
+    def collect[W](
         self,
         function: Callable[[V], W | None],
         *,

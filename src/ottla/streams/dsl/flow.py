@@ -8,7 +8,7 @@ from decimal import Decimal
 from functools import partial
 from inspect import iscoroutinefunction, isfunction, signature
 from types import UnionType
-from typing import TYPE_CHECKING, Any, ClassVar, Final, Generic, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any, ClassVar, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -26,20 +26,17 @@ from ottla.streams.stores.history import HistorySpec, VersionsSpec
 from ottla.streams.topology import Node, Sink, Source, Topology
 from ottla.streams.values.stored import repartition_key, stored, stored_as_read, written_as_read
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 _KEEPING_VALUES: Final = ("filter", "select_key", "drop null keys")
 """The labels of the steps that pass values on as they are."""
 COUNTS: Final = replace(LONG)
 """The format of the results of ``count``. It equals ``LONG``; its identity tells that the user has not chosen it."""
-Kind: TypeAlias = type[V] | Serde[V] | UnionType | None
+type Kind[V] = type[V] | Serde[V] | UnionType | None
 """A ``key=`` or ``value=`` argument: a type or its serde. None selects the default of the operation."""
-Initial: TypeAlias = type[V] | Callable[[], V]
+type Initial[V] = type[V] | Callable[[], V]
 """Makes the first total of an aggregation. As a mere callable, ``set`` would be a set of nothing to mypy."""
 
 
-class Flow(Generic[K, V]):
+class Flow[K, V]:
     """The records that a node produces."""
 
     _steps_before: ClassVar[Mapping[str, str]] = {}
@@ -98,7 +95,7 @@ def is_model_class(kind: object) -> bool:
     return is_dataclass(kind) or issubclass(kind, Struct) or hasattr(kind, "model_validate_json")
 
 
-def synchronous(function: V, *parameters: str) -> V:
+def synchronous[V](function: V, *parameters: str) -> V:
     """Return a user's function. Raises ``TopologyError`` unless a plain call with ``parameters`` can run it.
 
     Otherwise the mistake would count as a fault of each record, and an error policy would skip the whole input.

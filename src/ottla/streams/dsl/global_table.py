@@ -1,7 +1,7 @@
 """Global tables, like Kafka Streams' GlobalKTable: every process has all rows."""
 
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ottla.formats.serdes import serde_of
 from ottla.streams.dsl.flow import key_value_store
@@ -10,11 +10,8 @@ from ottla.streams.registry_formats import input_serde
 from ottla.streams.topology import Source, SubTopology, Topology, check_name
 from ottla.streams.values.stored import stored_as_read
 
-K = TypeVar("K")
-V = TypeVar("V")
 
-
-class GlobalTable(Generic[K, V]):
+class GlobalTable[K, V]:
     """The latest value per key of all partitions of a topic. Streams join it by any key, without co-partitioning."""
 
     def __init__(self, topology: Topology, topic: str, key: Any, value: Any, name: str) -> None:

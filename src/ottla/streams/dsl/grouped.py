@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from ottla.formats.serdes import LONG, Serde
 from ottla.streams.dsl.aggregations import ReadyAggregations
@@ -31,16 +31,11 @@ from ottla.streams.topology import merged
 from ottla.streams.windows.counted import CountWindow
 from ottla.streams.windows.definitions import Session, TimeWindows
 
-K = TypeVar("K")
-V = TypeVar("V")
-W = TypeVar("W")
-X = TypeVar("X")
-
 Inputs = Sequence[tuple[Flow[Any, Any], Aggregator]]
 """The streams that are aggregated into one table, each with its own function."""
 
 
-class Grouped(Flow[K, V], ReadyAggregations[K, V]):
+class Grouped[K, V](Flow[K, V], ReadyAggregations[K, V]):
     """A stream grouped by key, like Kafka Streams' KGroupedStream. Records without a key or a value are dropped.
 
     With ``ttl``, an aggregate is deleted when stream time is that far past its newest record.
@@ -58,7 +53,7 @@ class Grouped(Flow[K, V], ReadyAggregations[K, V]):
         aggregator = checked_aggregator(reducer(synchronous(function, "total", "value")), self.value_serde, name)
         return aggregated([(self, aggregator)], self.value_serde, name, ttl)
 
-    def aggregate(
+    def aggregate[W](
         self,
         initial: Initial[W],
         add: Callable[[W, V], W],
@@ -74,7 +69,7 @@ class Grouped(Flow[K, V], ReadyAggregations[K, V]):
         """
         return self.cogroup(add).aggregate(initial, name=name, value=value, ttl=ttl)
 
-    def cogroup(self, add: Callable[[W, V], W]) -> Cogrouped[K, W]:
+    def cogroup[W](self, add: Callable[[W, V], W]) -> Cogrouped[K, W]:
         """Begin an aggregation of several streams into one table. ``add`` is the function for this stream."""
         return Cogrouped([(self, synchronous(add, "total", "value"))])
 
@@ -104,13 +99,13 @@ class Grouped(Flow[K, V], ReadyAggregations[K, V]):
         return aggregated([(values, reducer(combine))], values.value_serde, name, ttl)
 
 
-class Cogrouped(Generic[K, W]):
+class Cogrouped[K, W]:
     """Several co-partitioned streams that are aggregated into one table, each with its own function."""
 
     def __init__(self, members: Sequence[tuple[Grouped[K, Any], Callable[[W, Any], W]]]) -> None:
         self._members = members
 
-    def cogroup(self, other: Grouped[K, X], add: Callable[[W, X], W]) -> Cogrouped[K, W]:
+    def cogroup[X](self, other: Grouped[K, X], add: Callable[[W, X], W]) -> Cogrouped[K, W]:
         """Add another stream."""
         self._members[0][0]._check_application(other)
         return Cogrouped([*self._members, (other, synchronous(add, "total", "value"))])
@@ -135,7 +130,7 @@ class Cogrouped(Generic[K, W]):
         return TimeWindowedCogroup(self._members, windows)
 
 
-class GroupedTable(Flow[K, V]):
+class GroupedTable[K, V](Flow[K, V]):
     """The rows of a table by group. When a row changes, its old value is subtracted, and its new one added."""
 
     def count(self, *, name: str) -> Table[K, int]:
@@ -148,7 +143,7 @@ class GroupedTable(Flow[K, V]):
             reducer(synchronous(add, "total", "value")), subtract, self.value_serde, name, reduces=True
         )
 
-    def aggregate(
+    def aggregate[W](
         self,
         initial: Initial[W],
         add: Callable[[W, V], W],

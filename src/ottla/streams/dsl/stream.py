@@ -6,7 +6,7 @@ import re
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 from types import UnionType
-from typing import TYPE_CHECKING, Any, TypeVar, overload
+from typing import TYPE_CHECKING, Any, overload
 
 from ottla.formats.serdes import JSON, Serde, serde_of
 from ottla.runtime.logging import get_logger
@@ -42,14 +42,8 @@ if TYPE_CHECKING:
 
 log = get_logger(__name__)
 
-G = TypeVar("G")
-K = TypeVar("K")
-V = TypeVar("V")
-W = TypeVar("W")
-X = TypeVar("X")
 
-
-class Stream(Flow[K, V]):
+class Stream[K, V](Flow[K, V]):
     """A stream of independent records.
 
     ``key=`` and ``value=`` of a method are the types of its results, which matter where those are stored or written.
@@ -68,14 +62,14 @@ class Stream(Flow[K, V]):
     # Values
 
     @overload
-    def map(self, function: Callable[[V], W], *, value: UnionType | None = None) -> Stream[K, W]: ...
+    def map[W](self, function: Callable[[V], W], *, value: UnionType | None = None) -> Stream[K, W]: ...
     @overload
-    def map(self, function: Callable[[V], W | None], *, value: type[W] | Serde[W]) -> Stream[K, W]: ...
+    def map[W](self, function: Callable[[V], W | None], *, value: type[W] | Serde[W]) -> Stream[K, W]: ...
     def map(self, function: Callable[[V], Any], *, value: Any = None) -> Stream[K, Any]:
         """Replace each value."""
         return self._next(self._step("map", stateless.map_values, synchronous(function, "value")), serde_or(value))
 
-    def map_async(
+    def map_async[W](
         self,
         function: Callable[[V], Awaitable[W]],
         *,
@@ -97,7 +91,7 @@ class Stream(Flow[K, V]):
             self._step("filter", stateless.filter_values, synchronous(predicate, "value")), self.value_serde
         )
 
-    def flat_map(self, function: Callable[[V], Iterable[W]], *, value: Kind[W] = None) -> Stream[K, W]:
+    def flat_map[W](self, function: Callable[[V], Iterable[W]], *, value: Kind[W] = None) -> Stream[K, W]:
         """Replace each record by one for each value that ``function`` returns, with the same key."""
         return self._next(self._step("flat_map", stateless.flat_map, synchronous(function, "value")), serde_or(value))
 
@@ -121,7 +115,7 @@ class Stream(Flow[K, V]):
         return Stream(self.topology, node, key, serde_or(value), rekeyed=self.rekeyed)
 
     @overload
-    def map_arrow(
+    def map_arrow[W](
         self, function: Callable[[Any], Any], *, schema: Any = None, value: type[W] | Serde[W]
     ) -> Stream[K, W]: ...
     @overload
@@ -137,14 +131,14 @@ class Stream(Flow[K, V]):
 
     # Keys
 
-    def map_pairs(
+    def map_pairs[X, W](
         self, function: Callable[[K, V], tuple[X, W]], *, key: Kind[X] = None, value: Kind[W] = None
     ) -> Stream[X, W]:
         """Replace each key and value. ``repartition`` or ``group_by`` then partition by the new keys."""
         node = self._step("map_pairs", stateless.map_pairs, synchronous(function, "key", "value"))
         return Stream(self.topology, node, serde_or(key), serde_or(value), rekeyed=True)
 
-    def map_record(
+    def map_record[X, W](
         self, function: Callable[[Record[K, V]], Record[X, W]], *, key: Kind[X] = None, value: Kind[W] = None
     ) -> Stream[X, W]:
         """Replace each record: key, value, timestamp and headers. The types default to the current ones."""
@@ -152,13 +146,13 @@ class Stream(Flow[K, V]):
         key, value = serde_or(key, self.key_serde), serde_or(value, self.value_serde)
         return Stream(self.topology, node, key, value, rekeyed=True)
 
-    def select_key(self, function: Callable[[V], X | None], *, key: Kind[X]) -> Stream[X, V]:
+    def select_key[X](self, function: Callable[[V], X | None], *, key: Kind[X]) -> Stream[X, V]:
         """Replace each key by a function of the value, without repartitioning."""
         node = self._step("select_key", stateless.select_keys, synchronous(function, "value"))
         return Stream(self.topology, node, serde_or(key), self.value_serde, rekeyed=True)
 
     @overload
-    def repartition(
+    def repartition[X](
         self,
         function: Callable[[V], X],
         *,
@@ -173,7 +167,7 @@ class Stream(Flow[K, V]):
         self, *, key: Kind[K] = None, name: str, value: Kind[V] = None, partitions: int | None = None
     ) -> Stream[K, V]: ...
 
-    def repartition(
+    def repartition[X](
         self,
         function: Callable[[V], X] | None = None,
         *,
@@ -189,7 +183,7 @@ class Stream(Flow[K, V]):
             self.topology, repartitioned(Flow(self.topology, keyed.node, key, value), name, partitions), key, value
         )
 
-    def process(
+    def process[X, W](
         self,
         processor: Callable[[], Processor[K, V, X, W]],
         *stores: StoreDefinition[Any],
@@ -230,7 +224,7 @@ class Stream(Flow[K, V]):
 
     # Aggregations
 
-    def group_by(
+    def group_by[X](
         self, function: Callable[[V], X | None], *, key: Kind[X], name: str, value: Kind[V] = None
     ) -> Grouped[X, V]:
         """Group the records by a new key, repartitioning through the topic ``APP-NAME-repartition``."""
@@ -259,7 +253,7 @@ class Stream(Flow[K, V]):
     # Joins
 
     @overload
-    def join(
+    def join[W, X](
         self,
         table: Table[K, W],
         function: Callable[[V, W], X],
@@ -269,11 +263,11 @@ class Stream(Flow[K, V]):
         value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
-    def join(
+    def join[W, X](
         self, table: GlobalTable[K, W], function: Callable[[V, W], X], *, value: Kind[X] = None
     ) -> Stream[K, X]: ...
     @overload
-    def join(
+    def join[G, W, X](
         self,
         table: GlobalTable[G, W],
         function: Callable[[V, W], X],
@@ -282,7 +276,7 @@ class Stream(Flow[K, V]):
         value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
-    def join(
+    def join[W, X](
         self,
         other: Stream[K, W],
         function: Callable[[V, W], X],
@@ -293,7 +287,7 @@ class Stream(Flow[K, V]):
         grace: Duration | None = None,
         value: Kind[X] = None,
     ) -> Stream[K, X]: ...
-    def join(
+    def join[W, X](
         self,
         table: Table[K, W] | GlobalTable[Any, W] | Stream[K, W],
         function: Callable[[V, Any], X],
@@ -316,7 +310,7 @@ class Stream(Flow[K, V]):
         return self._join(JoinKind.INNER, table, function, JoinWindow(within, name, grace), value, on=on)
 
     @overload
-    def left_join(
+    def left_join[W, X](
         self,
         table: Table[K, W],
         function: Callable[[V, W | None], X],
@@ -326,11 +320,11 @@ class Stream(Flow[K, V]):
         value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
-    def left_join(
+    def left_join[W, X](
         self, table: GlobalTable[K, W], function: Callable[[V, W | None], X], *, value: Kind[X] = None
     ) -> Stream[K, X]: ...
     @overload
-    def left_join(
+    def left_join[G, W, X](
         self,
         table: GlobalTable[G, W],
         function: Callable[[V, W | None], X],
@@ -339,7 +333,7 @@ class Stream(Flow[K, V]):
         value: Kind[X] = None,
     ) -> Stream[K, X]: ...
     @overload
-    def left_join(
+    def left_join[W, X](
         self,
         other: Stream[K, W],
         function: Callable[[V, W | None], X],
@@ -351,7 +345,7 @@ class Stream(Flow[K, V]):
         idle: Duration | None = None,
         value: Kind[X] = None,
     ) -> Stream[K, X]: ...
-    def left_join(
+    def left_join[W, X](
         self,
         table: Table[K, W] | GlobalTable[Any, W] | Stream[K, W],
         function: Callable[[V, Any], X],
@@ -370,7 +364,7 @@ class Stream(Flow[K, V]):
         """
         return self._join(JoinKind.LEFT, table, function, JoinWindow(within, name, grace, idle), value, on=on)
 
-    def outer_join(
+    def outer_join[W, X](
         self,
         other: Stream[K, W],
         function: Callable[[V | None, W | None], X],
@@ -423,7 +417,7 @@ class Stream(Flow[K, V]):
             self, function, max_records=max_records, max_bytes=max_bytes, max_wait=max_wait, retries=retries
         )
 
-    def _join(
+    def _join[X](
         self,
         kind: JoinKind,
         other: object,

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from functools import partial
-from typing import TYPE_CHECKING, Any, Literal, TypeVar
+from typing import TYPE_CHECKING, Any, Literal
 
 from ottla.formats.serdes import Serde, serde_of
 from ottla.streams.dsl.flow import (
@@ -40,15 +40,11 @@ from ottla.streams.windows.suppress import Suppress, Suppression, suppressed_vie
 if TYPE_CHECKING:
     from ottla.streams.dsl.grouped import GroupedTable
 
-K = TypeVar("K")
-V = TypeVar("V")
-W = TypeVar("W")
-X = TypeVar("X")
 
 Emit = Literal["update", "coalesced", "final"]
 
 
-class Table(Flow[K, V]):
+class Table[K, V](Flow[K, V]):
     """The latest value of each key, and the changes to it.
 
     With a ``name``, the result of an operation is materialized in a store of that name. Without one it is a view: its
@@ -109,7 +105,9 @@ class Table(Flow[K, V]):
                 raise TopologyError(f"emit must be 'update', 'coalesced' or 'final', not {emit!r}")
         return Stream(self.topology, node, self.key_serde, self.value_serde)
 
-    def map(self, function: Callable[[V], W | None], *, name: str | None = None, value: Kind[W] = None) -> Table[K, W]:
+    def map[W](
+        self, function: Callable[[V], W | None], *, name: str | None = None, value: Kind[W] = None
+    ) -> Table[K, W]:
         """Replace each value. A result of None deletes the row."""
         return self._derive("map", tables.map_changes, synchronous(function, "value"), serde_or(value), name)
 
@@ -140,7 +138,7 @@ class Table(Flow[K, V]):
         node.delayed_by = node
         return Table(self.topology, node, None, view=view, serdes=(self.key_serde, self.value_serde))
 
-    def group_by(
+    def group_by[X](
         self, function: Callable[[V], X | None], *, key: Kind[X], name: str, value: Kind[V] = None
     ) -> GroupedTable[X, V]:
         """Group the rows by a function of their value, repartitioning through the topic ``APP-NAME-repartition``."""
@@ -148,7 +146,7 @@ class Table(Flow[K, V]):
         value = serde_or(value, self.value_serde)
         return self.group_by_pairs(lambda _, row: (group_of(row), row), key=key, name=name, value=value)
 
-    def group_by_pairs(
+    def group_by_pairs[X, W](
         self, function: Callable[[K, V], tuple[X, W]], *, key: Kind[X], name: str, value: Kind[W] = None
     ) -> GroupedTable[X, W]:
         """Like ``group_by``, with a function of key and value that returns the group and the value to aggregate."""
@@ -171,7 +169,7 @@ class Table(Flow[K, V]):
         source = repartitioned(Flow(self.topology, node, self.key_serde, self.value_serde), name)
         return materialize(Flow(self.topology, source, self.key_serde, self.value_serde), name)
 
-    def join(
+    def join[W, X](
         self,
         other: Table[Any, W],
         function: Callable[[V, W], X],
@@ -186,7 +184,7 @@ class Table(Flow[K, V]):
         """
         return self._join(JoinKind.INNER, other, function, foreign_key, name=name, value=value)
 
-    def left_join(
+    def left_join[W, X](
         self,
         other: Table[Any, W],
         function: Callable[[V, W | None], X],
@@ -198,7 +196,7 @@ class Table(Flow[K, V]):
         """Like ``join``, and join the rows of this table that have no match with None."""
         return self._join(JoinKind.LEFT, other, function, foreign_key, name=name, value=value)
 
-    def outer_join(
+    def outer_join[W, X](
         self,
         other: Table[K, W],
         function: Callable[[V | None, W | None], X],
@@ -209,7 +207,7 @@ class Table(Flow[K, V]):
         """Join the rows of equal keys, and join the rows of either table that have no match with None."""
         return self._join(JoinKind.OUTER, other, function, None, name=name, value=value)
 
-    def _join(
+    def _join[X](
         self,
         kind: JoinKind,
         other: Table[Any, Any],
@@ -254,7 +252,7 @@ class Table(Flow[K, V]):
         return table
 
 
-def materialize(
+def materialize[K, V](
     changes: Flow[K, V],
     name: str,
     emit: Emit = "update",
@@ -275,7 +273,7 @@ def materialize(
     return Table(changes.topology, add_expiry(changes.topology, node, view, ttl), store, view=view, emit=emit)
 
 
-def _versioned(changes: Flow[K, V], name: str, history_ms: int) -> Table[K, V]:
+def _versioned[K, V](changes: Flow[K, V], name: str, history_ms: int) -> Table[K, V]:
     changes.topology.claim(name, "store")
     store = versioned_spec(name, changes.key_serde, changes.value_serde, history_ms)
     view = versioned_view(store)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import operator
 from collections.abc import Callable, Sequence
 from functools import partial
-from typing import Any, Generic, TypeVar, overload
+from typing import Any, overload
 
 from msgspec.structs import replace
 
@@ -43,17 +43,12 @@ from ottla.streams.windows.sessions import SessionWindower
 from ottla.streams.windows.sliding import SlidingWindower
 from ottla.streams.windows.windower import Late, Windower
 
-K = TypeVar("K")
-R = TypeVar("R")
-V = TypeVar("V")
-W = TypeVar("W")
-
 Add = Callable[[Any, Any], Any]
 Members = Sequence[tuple[Flow[Any, Any], Add]]
 """The streams that are aggregated into one table, each with its own function."""
 
 
-class _WindowedStream(ReadyAggregations[R, V]):
+class _WindowedStream[R, V](ReadyAggregations[R, V]):
     """The aggregations that are the same for all kinds of windows."""
 
     def __init__(self, stream: Flow[Any, V], windows: TimeWindows | Session | CountWindow) -> None:
@@ -90,10 +85,10 @@ class _WindowedStream(ReadyAggregations[R, V]):
         return _aggregated(members, self._windows, reducing.initial, values.value_serde, name, merge=reducing.add)
 
 
-class _UnmergedWindows(_WindowedStream[R, V]):
+class _UnmergedWindows[R, V](_WindowedStream[R, V]):
     """A grouped stream in windows that are never merged."""
 
-    def aggregate(
+    def aggregate[W](
         self, initial: Initial[W], add: Callable[[W, V], W], *, name: str, value: Kind[W] = None
     ) -> Table[R, W]:
         """Aggregate per key and window, as ``Grouped.aggregate`` does per key."""
@@ -101,15 +96,15 @@ class _UnmergedWindows(_WindowedStream[R, V]):
         return _aggregated(members, self._windows, initial, aggregate_serde(value, initial), name)
 
 
-class TimeWindowed(_UnmergedWindows[Windowed[K], V]):
+class TimeWindowed[K, V](_UnmergedWindows[Windowed[K], V]):
     """A grouped stream in tumbling, hopping, sliding or calendar windows."""
 
 
-class CountWindowed(_UnmergedWindows[Counted[K], V]):
+class CountWindowed[K, V](_UnmergedWindows[Counted[K], V]):
     """A grouped stream in count windows."""
 
 
-class SessionWindowed(_WindowedStream[Windowed[K], V]):
+class SessionWindowed[K, V](_WindowedStream[Windowed[K], V]):
     """A grouped stream in session windows."""
 
     @overload  # mypy cannot infer the total from ``set`` and ``set.union``, which are both generic.
@@ -123,7 +118,7 @@ class SessionWindowed(_WindowedStream[Windowed[K], V]):
         value: Kind[set[Any]] = None,
     ) -> Table[Windowed[K], set[Any]]: ...
     @overload
-    def aggregate(
+    def aggregate[W](
         self,
         initial: Initial[W],
         add: Callable[[W, V], W],
@@ -140,7 +135,7 @@ class SessionWindowed(_WindowedStream[Windowed[K], V]):
         return _aggregated(members, self._windows, initial, aggregate_serde(value, initial), name, merge=merge)
 
 
-class TimeWindowedCogroup(Generic[K, W]):
+class TimeWindowedCogroup[K, W]:
     """Several grouped streams in the same tumbling, hopping, sliding or calendar windows."""
 
     def __init__(self, members: Members, windows: TimeWindows) -> None:
@@ -152,7 +147,7 @@ class TimeWindowedCogroup(Generic[K, W]):
         return _aggregated(self._members, self._windows, initial, aggregate_serde(value, initial), name)
 
 
-class SessionWindowedCogroup(Generic[K, W]):
+class SessionWindowedCogroup[K, W]:
     """Several grouped streams in the same sessions."""
 
     def __init__(self, members: Members, windows: Session) -> None:

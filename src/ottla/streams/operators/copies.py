@@ -107,5 +107,5 @@ def _copy_dataclass(value: Any) -> Any:
 def _copy_other(value: Any) -> Any:
     try:
         return deepcopy(value)
-    except (TypeError, RecursionError):
+    except TypeError, RecursionError:
         return value

@@ -6,9 +6,7 @@ Operators loop over ``guard(column)``. An interruption exhausts the list iterato
 from collections import deque
 from collections.abc import Iterable, Iterator
 from itertools import chain
-from typing import Any, Final, TypeVar
-
-T = TypeVar("T")
+from typing import Any, Final
 
 UNGUARDED_RECORDS_MAX: Final = 2
 """Interleaved inputs have such short batches, for which an iterator would cost more than it saves."""
@@ -47,7 +45,7 @@ class Interruption:
         if self.is_requested:
             raise Interrupted
 
-    def guard(self, column: list[T]) -> Iterable[T]:
+    def guard[T](self, column: list[T]) -> Iterable[T]:
         """Return the items of a column for one loop, which raises ``Interrupted`` after a request."""
         iterators = self._iterators
         if iterators is None or len(column) <= UNGUARDED_RECORDS_MAX:

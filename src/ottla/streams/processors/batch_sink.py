@@ -135,7 +135,7 @@ def _size_of(record: Record[Any, Any]) -> int:
     """Return about how many bytes a record has. Its values need not be serializable."""
     try:
         return len(_ENCODER.encode((record.key, record.value, record.headers)))
-    except (TypeError, ValueError, OverflowError, RecursionError):
+    except TypeError, ValueError, OverflowError, RecursionError:
         return sys.getsizeof(record.key) + sys.getsizeof(record.value)
 
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from collections.abc import Callable, Iterable, Mapping
 from datetime import datetime
-from typing import ClassVar, Generic, Literal, Protocol, TypeVar
+from typing import ClassVar, Literal, Protocol
 
 from msgspec import Struct
 
@@ -14,20 +14,11 @@ from ottla.streams.durations import Duration
 from ottla.streams.errors import TopologyError
 from ottla.streams.processors.stores import StoreDefinition
 
-K = TypeVar("K")
-V = TypeVar("V")
-X = TypeVar("X")
-W = TypeVar("W")
-S = TypeVar("S")
-K_contra = TypeVar("K_contra", contravariant=True)
-X_contra = TypeVar("X_contra", contravariant=True)
-W_contra = TypeVar("W_contra", contravariant=True)
-
 Clock = Literal["stream", "wall"]
 """The task's stream time, which is event time, or the wall clock."""
 
 
-class Timer(Struct, Generic[K], frozen=True):
+class Timer[K](Struct, frozen=True):
     """A timer that has fired. ``timestamp`` is the time that it was set to."""
 
     key: K
@@ -41,7 +32,7 @@ class Cancellable(Protocol):
     def cancel(self) -> None: ...
 
 
-class ProcessorContext(Protocol[K_contra, X_contra, W_contra]):
+class ProcessorContext[K, X, W](Protocol):
     """What a processor can use of its task. The types are those of its input keys, output keys and output values."""
 
     @property
@@ -57,14 +48,14 @@ class ProcessorContext(Protocol[K_contra, X_contra, W_contra]):
         """The current time. Under ``TestDriver``, only ``advance`` moves it."""
         ...
 
-    def store(self, definition: StoreDefinition[S]) -> S:
+    def store[S](self, definition: StoreDefinition[S]) -> S:
         """Return this task's partition of a store that was passed to ``Stream.process``."""
         ...
 
     def forward(
         self,
-        key: X_contra,
-        value: W_contra,
+        key: X,
+        value: W,
         *,
         timestamp: int | datetime | None = None,
         headers: Mapping[str, bytes | None] | Iterable[tuple[str, bytes | None]] | None = None,
@@ -81,20 +72,22 @@ class ProcessorContext(Protocol[K_contra, X_contra, W_contra]):
         """Call a function periodically with the current time, like Kafka Streams' punctuation. It is not durable."""
         ...
 
-    def set_timer(self, key: K_contra, at: int | datetime, *, clock: Clock = "stream") -> None:
+    def set_timer(self, key: K, at: int | datetime, *, clock: Clock = "stream") -> None:
         """Have ``on_timer`` called once, at a time. This replaces the key's timer on that clock, and is durable."""
         ...
 
-    def cancel_timer(self, key: K_contra, *, clock: Clock = "stream") -> None:
+    def cancel_timer(self, key: K, *, clock: Clock = "stream") -> None:
         """Delete the timer of a key, if it has one."""
         ...
 
-    def timer(self, key: K_contra, *, clock: Clock = "stream") -> int | None:
+    def timer(self, key: K, *, clock: Clock = "stream") -> int | None:
         """Return the time of a key's timer, or None."""
         ...
 
 
-class Processor(ABC, Generic[K, V, X, W]):
+class Processor[K, V, X, W](
+    ABC,
+):
     """Turns records with keys ``K`` and values ``V`` into records with keys ``X`` and values ``W``.
 
     Each task has an instance of its own, which a restart or a rebalance replaces: keep durable state in stores.

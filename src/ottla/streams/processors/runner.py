@@ -10,7 +10,7 @@ from datetime import datetime
 from inspect import iscoroutinefunction, isgeneratorfunction
 from itertools import islice
 from operator import attrgetter
-from typing import Any, Final, TypeVar, cast
+from typing import Any, Final, cast
 
 from msgspec import Struct
 
@@ -26,8 +26,6 @@ from ottla.streams.processors.stores import StoreDefinition
 from ottla.streams.processors.timers import TimerQueue
 from ottla.streams.stores import StoreSpec
 from ottla.wire.conditions import is_erasure
-
-S = TypeVar("S")
 
 _QUEUES: Final[dict[Clock, bytes]] = {"stream": b"s", "wall": b"w"}
 
@@ -83,7 +81,7 @@ class TaskProcessorContext:
     def wall_clock_ms(self) -> int:
         return self._task.clock()
 
-    def store(self, definition: StoreDefinition[S]) -> S:
+    def store[S](self, definition: StoreDefinition[S]) -> S:
         if definition not in self._stores:
             raise TopologyError(f"{definition!r} is not connected: pass what App returned for it to process()")
         return cast(S, self._stores[definition])

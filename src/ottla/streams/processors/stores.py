@@ -5,7 +5,7 @@ So only a write changes a store: changing a value that was read has no effect un
 
 from collections.abc import Callable, Iterator, MutableMapping
 from datetime import datetime
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -16,18 +16,14 @@ from ottla.streams.stores import Store, StoreSpec
 from ottla.streams.stores.versioned import Versions
 from ottla.streams.topology import Topology
 
-K = TypeVar("K")
-V = TypeVar("V")
-S_co = TypeVar("S_co", covariant=True)
-
 Now = Callable[[], int]
 """Returns the timestamp of the record or timer that is being processed."""
 
 
-class StoreDefinition(Generic[S_co]):
+class StoreDefinition[S]:
     """A store of an application. Pass it to ``Stream.process``, and then to ``context.store``."""
 
-    def __init__(self, topology: Topology, spec: StoreSpec, kind: Callable[[Store, dict[str, int], Now], S_co]) -> None:
+    def __init__(self, topology: Topology, spec: StoreSpec, kind: Callable[[Store, dict[str, int], Now], S]) -> None:
         topology.claim(spec.name, "store")
         self.topology = topology
         self.spec = spec
@@ -36,11 +32,11 @@ class StoreDefinition(Generic[S_co]):
     def __repr__(self) -> str:
         return f"the store {self.spec.name!r}"
 
-    def open(self, context: Context, now: Now) -> S_co:
+    def open(self, context: Context, now: Now) -> S:
         return self._kind(context.stores[self.spec.name], context.processor_metadata, now)
 
 
-class KeyValueStore(MutableMapping[K, V]):
+class KeyValueStore[K, V](MutableMapping[K, V]):
     """A mapping in the order of its serialized keys. It may be changed during iteration. ``len`` reads all keys."""
 
     def __init__(self, store: Store, _: dict[str, int], now: Now) -> None:
@@ -111,14 +107,14 @@ class KeyValueStore(MutableMapping[K, V]):
             start, end = (start, entry[0]) if reverse else (entry[0] + b"\x00", end)
 
 
-class Version(Struct, Generic[V], frozen=True):
+class Version[V](Struct, frozen=True):
     """A value, and the time from which it is valid."""
 
     value: V
     timestamp: int
 
 
-class VersionedStore(Generic[K, V]):
+class VersionedStore[K, V]:
     """The values of each key over time. Its history ends at the highest timestamp that was put."""
 
     def __init__(self, store: Store, marks: dict[str, int], now: Now) -> None:

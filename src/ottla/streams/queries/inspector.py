@@ -193,7 +193,7 @@ class Inspector(Struct, kw_only=True):
         try:
             async with asyncio.timeout(END_OFFSETS_SECONDS):
                 return await self.consumer.end_offsets(self.tasks.inputs(self.tasks.stores))
-        except (OSError, KafkaError):
+        except OSError, KafkaError:
             return {}
 
     def _session_fault(self) -> str | None:

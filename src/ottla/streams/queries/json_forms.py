@@ -42,7 +42,7 @@ def json_reader(deserialize: Callable[[bytes], Any]) -> Callable[[bytes], msgspe
             value = MessageToDict(value, preserving_proto_field_name=True)
         try:
             return msgspec.Raw(serdes.JSON.serialize(value))
-        except (TypeError, NotImplementedError):
+        except TypeError, NotImplementedError:
             return msgspec.Raw(msgspec.json.encode(data))
 
     return read

@@ -13,7 +13,7 @@ from collections.abc import Callable, Iterable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import AbstractContextManager, ExitStack
 from heapq import merge
-from typing import Final, Protocol, TypeVar
+from typing import Final, Protocol
 
 import msgspec
 from msgspec import Struct
@@ -27,8 +27,6 @@ from ottla.streams.queries.reading import PartitionSnapshot, kind_of, read
 from ottla.streams.queries.scans import Forwarded, Rows, Scan, first_page, merged
 from ottla.streams.stores import StoreSpec
 from ottla.streams.topology import Topology
-
-T = TypeVar("T")
 
 FORWARD_PATH: Final = "/internal/scan"
 MSGPACK: Final = "application/vnd.msgpack"
@@ -93,7 +91,7 @@ class Router:
             raise UnknownStoreError(f"the application has no queryable store {store!r}; it has {names}")
         return self.specs[store]
 
-    async def in_thread(self, function: Callable[[], T]) -> T:
+    async def in_thread[T](self, function: Callable[[], T]) -> T:
         return await asyncio.wrap_future(self._querying.submit(function))
 
     def scan(self, scan: Scan) -> Rows:

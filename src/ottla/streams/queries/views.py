@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 from datetime import datetime
-from typing import TYPE_CHECKING, Any, Final, Generic, TypedDict, TypeVar, Unpack, overload
+from typing import TYPE_CHECKING, Any, Final, TypedDict, Unpack, overload
 
 from ottla.formats.serdes import Serde
 from ottla.services.errors import is_retriable
@@ -33,9 +33,6 @@ from ottla.streams.windows.keys import Windowed
 if TYPE_CHECKING:
     from ottla.streams.processors.stores import KeyValueStore, StoreDefinition, VersionedStore
 
-K = TypeVar("K")
-R = TypeVar("R")
-V = TypeVar("V")
 
 KeyRange = tuple[bytes, bytes | None]
 """Serialized keys from the first up to, not including, the second."""
@@ -49,7 +46,7 @@ _TIMES: Final[dict[str, tuple[Kind, ...]]] = {
 
 
 @dataclass(frozen=True)  # Not a Struct, which web frameworks cannot serialize.
-class Entry(Generic[R, V]):
+class Entry[R, V]:
     """A key with its committed value. ``stale``: it is from a replica that may be behind."""
 
     key: R
@@ -59,7 +56,7 @@ class Entry(Generic[R, V]):
 
 
 @dataclass(frozen=True)
-class Page(Generic[R, V]):
+class Page[R, V]:
     """Entries in key order. Unless ``next`` is None, repeat the query with ``after=page.next`` for more."""
 
     entries: list[Entry[R, V]]
@@ -82,7 +79,7 @@ class ScanOptions(TypedDict, total=False):
     as_of: int | datetime | None
 
 
-class StoreView(Generic[K, R, V]):
+class StoreView[K, R, V]:
     """The committed state of a store in all instances. Keys of type ``K`` select entries with keys of type ``R``.
 
     Those differ in window and session stores, where ``R`` is ``Windowed[K]``. Keys are ordered by their bytes. Queries
@@ -146,7 +143,7 @@ class Stores:
         self._router = router
 
     @overload
-    def __call__(
+    def __call__[K, V](
         self,
         store: Table[Windowed[K], V] | StoreDefinition[WindowStore[K, V]] | StoreDefinition[SessionStore[K, V]],
         *,
@@ -154,7 +151,7 @@ class Stores:
     ) -> StoreView[K, Windowed[K], V]: ...
 
     @overload
-    def __call__(
+    def __call__[K, V](
         self,
         store: Table[K, V]
         | GlobalTable[K, V]

@@ -9,7 +9,7 @@ second round gives the task to its new owner.
 """
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -21,7 +21,6 @@ from ottla.streams.topology import SubTopology, Topology
 
 __all__ = ["GroupAssignment", "MemberTasks", "TaskAssignor", "TaskId"]
 
-T = TypeVar("T")
 
 ASSIGNOR: Final = "ottla-streams"
 MOVING: Final = ""
@@ -200,7 +199,7 @@ def _owners(
     return owners
 
 
-def _decode(data: bytes | None, kind: type[T]) -> T | None:
+def _decode[T](data: bytes | None, kind: type[T]) -> T | None:
     try:
         return msgspec.msgpack.decode(data or b"", type=kind)
     except msgspec.DecodeError:

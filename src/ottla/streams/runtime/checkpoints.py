@@ -174,5 +174,5 @@ def _parse(metadata: str) -> _Metadata:
         end = len(data) - len(data) % CHECKPOINT.size
         subtopology = SUBTOPOLOGY.unpack(data[end:])[0] if data[end:] else None
         return _Metadata(processor_metadata, list(CHECKPOINT.iter_unpack(data[:end])), subtopology)
-    except (ValueError, struct.error):
+    except ValueError, struct.error:
         return _Metadata()

@@ -197,7 +197,7 @@ class Committer:
         try:
             async with asyncio.timeout(STALL_SECONDS), Admin(**self._settings.admin) as admin:
                 topics = await admin.find_topics(place.topic for place in changelogs)
-        except (OSError, KafkaError):
+        except OSError, KafkaError:
             return set()
         topic_ids: set[bytes] = {topic.topic_id for topic in topics.values()}
         return {place for place in changelogs if self._restored[place].topic_id not in topic_ids}

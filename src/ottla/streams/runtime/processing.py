@@ -8,11 +8,9 @@ import asyncio
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future
 from queue import SimpleQueue
-from typing import Any, NoReturn, Protocol, TypeVar
+from typing import Any, NoReturn, Protocol
 
 from ottla.streams.errors import TopologyError
-
-T = TypeVar("T")
 
 
 class Processing(Protocol):
@@ -23,7 +21,7 @@ class Processing(Protocol):
     is_busy: bool = False
     """Whether a call is in progress on another thread."""
 
-    async def call(self, function: Callable[[], T]) -> T: ...
+    async def call[T](self, function: Callable[[], T]) -> T: ...
 
     def wait(self, function: Callable[[], Awaitable[Any]]) -> Any:
         """Run an asynchronous function from within a call, and return its result."""
@@ -33,7 +31,7 @@ class Processing(Protocol):
 class Inline(Processing):
     """Calls functions on the event loop. For tasks that never block, such as those of SQL queries."""
 
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         return function()
 
     def wait(self, function: Callable[[], Awaitable[Any]]) -> NoReturn:
@@ -53,7 +51,7 @@ class ProcessingThread(Processing):
         self._calls: SimpleQueue[tuple[Callable[[], Any], Future[Any]] | None] = SimpleQueue()
         self._interrupted = False
 
-    async def call(self, function: Callable[[], T]) -> T:
+    async def call[T](self, function: Callable[[], T]) -> T:
         if self._interrupted:
             raise asyncio.CancelledError
         self._loop = self._loop or asyncio.get_running_loop()
@@ -85,7 +83,7 @@ class ProcessingThread(Processing):
     def close(self) -> None:
         self._calls.put(None)
 
-    def _run(self, function: Callable[[], T]) -> T:
+    def _run[T](self, function: Callable[[], T]) -> T:
         self.is_busy = True
         try:
             return function()

@@ -12,7 +12,7 @@ buffer. Writes take turns with the running tasks, under the worker's lock.
 import asyncio
 import time
 from collections.abc import Callable, Collection, Iterator, Mapping
-from typing import Final, TypeVar
+from typing import Final
 from weakref import WeakSet
 
 from msgspec import Struct
@@ -44,7 +44,6 @@ from ottla.streams.windows.closing import lowest_needed_key
 
 log = get_logger(__name__)
 
-T = TypeVar("T")
 
 POLL_SECONDS: Final = 0.1
 BACKOFF_SECONDS: Final = (0.25, 5.0)
@@ -330,7 +329,7 @@ def _is_due(replica: Replica) -> bool:
     return replica.position >= (replica.end or 0) and replica.position > replica.store.backend.offset
 
 
-def _raise_errors(results: Mapping[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
+def _raise_errors[T](results: Mapping[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
     """Return the results of an admin call. Raises the first that is an error."""
     values = {}
     for partition, result in results.items():

@@ -18,7 +18,7 @@ from functools import partial
 from itertools import islice
 from pathlib import Path
 from threading import RLock
-from typing import Final, TypeVar
+from typing import Final
 
 import lmdb
 
@@ -27,8 +27,6 @@ from ottla.streams.stores import key_tree
 from ottla.streams.stores.backend import NO_CHANGE, Change, Changes, Entry, Snapshot
 from ottla.streams.stores.key_tree import ROOT, SHORT_KEY_BYTES_MAX
 from ottla.streams.stores.mapped_pages import ACCESS_BYTES, MAPPED_PAGES
-
-T = TypeVar("T")
 
 MAP_BYTES_MIN: Final = 1 << 30
 """The file is only as large as its contents."""
@@ -169,7 +167,7 @@ class DirectoryBackend:
             except _ERRORS as error:
                 raise _failure(self._directory, "written", error) from error
 
-    def _transact(self, change: Callable[["lmdb.Transaction[bytes]"], T]) -> T:
+    def _transact[T](self, change: Callable[["lmdb.Transaction[bytes]"], T]) -> T:
         """Call a function in a write transaction, and again in a larger map if its changes do not fit."""
         while True:
             try:

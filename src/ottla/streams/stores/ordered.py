@@ -2,15 +2,13 @@
 
 from bisect import bisect_left, bisect_right, insort
 from collections.abc import Iterator, Mapping
-from typing import Final, Generic, TypeVar
-
-T = TypeVar("T")
+from typing import Final
 
 _INSERTION_COST: Final = 32
 """Inserting a key into the sorted list takes about as long as a sort takes to pass so many sorted keys."""
 
 
-class OrderedMap(Generic[T]):
+class OrderedMap[T]:
     """Values by key. Read ``entries`` directly; change them through the methods."""
 
     __slots__ = ("_sorted", "entries")

@@ -1,7 +1,7 @@
 """Session stores, like Kafka Streams' SessionStore: a value for each key and session."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from ottla.formats.serdes import Serde
 from ottla.streams.durations import TIMESTAMP_MAX
@@ -16,9 +16,6 @@ from ottla.streams.stores.segmented import (
 from ottla.streams.stores.store import Store
 from ottla.streams.windows.keys import Windowed, session_windowed_serde
 
-K = TypeVar("K")
-V = TypeVar("V")
-
 
 class SessionStoreSpec(SegmentedSpec, frozen=True, kw_only=True):
     """The time of an entry is the end of its session, and its tail is the start."""
@@ -29,7 +26,7 @@ def session_store_spec(name: str, key: Serde, value: Serde, *, retention_ms: int
     return SessionStoreSpec(name=name, key=session_windowed_serde(key), value=value, **settings)
 
 
-class SessionStore(Generic[K, V]):
+class SessionStore[K, V]:
     """The sessions that end within the retention period before the latest end. Ranges are inclusive.
 
     ``end_from`` and ``start_to`` select the sessions that overlap a range of time. Pass the task's processor metadata

@@ -1,7 +1,7 @@
 """Window stores, like Kafka Streams' WindowStore: a value for each key and window start."""
 
 from collections.abc import Callable, Iterable, Iterator
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from ottla.formats.serdes import Serde
 from ottla.streams.durations import TIMESTAMP_MAX
@@ -9,9 +9,6 @@ from ottla.streams.stores.segmented import Row, SegmentedSpec, SegmentedStore, c
 from ottla.streams.stores.sequences import resume_sequence
 from ottla.streams.stores.store import Store
 from ottla.streams.windows.keys import Windowed, time_windowed_serde
-
-K = TypeVar("K")
-V = TypeVar("V")
 
 NO_SEQUENCE: Final = bytes(4)
 """The tail of entries in a store without duplicates."""
@@ -66,7 +63,7 @@ class Tails:
         return (sequence & _SEQUENCE_MAX).to_bytes(len(NO_SEQUENCE))
 
 
-class WindowStore(Generic[K, V]):
+class WindowStore[K, V]:
     """The windows that start within the retention period before the latest start. Ranges are inclusive.
 
     ``start_from`` and ``start_to`` limit the starts of the windows. Pass the task's processor metadata as ``marks`` to

@@ -7,7 +7,7 @@ leave the two in disagreement. A window leaves that entry with its last record.
 
 import struct
 from collections.abc import Callable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 import msgspec
 from msgspec import Struct
@@ -24,14 +24,12 @@ from ottla.streams.stores import StoreSpec
 from ottla.streams.windows.closing import FORWARD_RECORDS_MAX
 from ottla.streams.windows.finals import FinalResults
 
-K = TypeVar("K")
-
 OPEN_WINDOWS_MAX: Final = 10_000
 """How many windows of a key may overlap. They are one record of the changelog."""
 _START: Final = struct.Struct(">q")
 
 
-class Counted(Struct, Generic[K], frozen=True, order=True, gc=False):
+class Counted[K](Struct, frozen=True, order=True, gc=False):
     """A key in a count window, which has the key's records from number ``start`` up to, not including, ``end``."""
 
     key: K

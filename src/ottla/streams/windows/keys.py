@@ -4,7 +4,7 @@ import struct
 from collections.abc import Callable
 from datetime import datetime
 from operator import itemgetter
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -14,13 +14,11 @@ from ottla.formats.serdes import Serde
 from ottla.streams.batch import CompositeKeySerde, Headers, HeaderSerde
 from ottla.streams.durations import as_datetime
 
-K = TypeVar("K")
-
 _START: Final = struct.Struct(">q")
 _END_AND_START: Final = struct.Struct(">qq")
 
 
-class Windowed(Struct, Generic[K], frozen=True, order=True, gc=False):
+class Windowed[K](Struct, frozen=True, order=True, gc=False):
     """A key in a window. ``start`` and ``end`` are in milliseconds since the epoch.
 
     ``end`` is inclusive in sliding and session windows, and exclusive in the others.

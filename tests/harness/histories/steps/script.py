@@ -3,12 +3,9 @@
 import itertools
 from collections.abc import Callable, Sequence
 from random import Random
-from typing import TypeVar
 
 from harness.histories.history import Action, Release, Setup, Step, is_postgres
 from harness.histories.steps.schema import FAMILIES, WITHOUT_DEFAULT, Column, Table
-
-T = TypeVar("T")
 
 
 class NotApplicableError(Exception):
@@ -51,7 +48,7 @@ class Script:
     def chance(self, probability: float) -> bool:
         return self.rng.random() < probability
 
-    def pick(self, choices: Sequence[T]) -> T:
+    def pick[T](self, choices: Sequence[T]) -> T:
         if not choices:
             raise NotApplicableError
         return self.rng.choice(choices)

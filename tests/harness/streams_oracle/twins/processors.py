@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any
 
 from ottla.streams import (
     App,
@@ -18,14 +18,13 @@ from ottla.streams import (
     WindowStore,
 )
 
-S = TypeVar("S")
 Text = Record[str, str]
 
 
 class Update(Processor[str, str, str, str | None]):
     """Forwards each record that has a key, with the result of `update` as its value."""
 
-    def __init__(self, store: StoreDefinition[S], update: Callable[[S, Text], str | None]) -> None:
+    def __init__[S](self, store: StoreDefinition[S], update: Callable[[S, Text], str | None]) -> None:
         self.definition: StoreDefinition[Any] = store
         self.update: Callable[[Any, Text], str | None] = update
 
@@ -89,7 +88,7 @@ def versioned_store(app: App, history_ms: int, lookback_ms: int) -> None:
     _process(app, app.versioned_store("state", key=str, value=str, history=history_ms), update)
 
 
-def _process(
+def _process[S](
     app: App, store: StoreDefinition[S], update: Callable[[S, Text], str | None], processor: type[Update] = Update
 ) -> None:
     app.stream("input", key=str, value=str).process(lambda: processor(store, update), store, value=str).to("output")

@@ -4,7 +4,7 @@ import gc
 import tracemalloc
 from collections.abc import Callable
 from random import Random
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -24,7 +24,6 @@ from ottla.transactions.shard import TransactionShard
 
 pytestmark = pytest.mark.slow
 
-T = TypeVar("T")
 
 ITEMS = 300
 NOW_MS = 1_800_000_000_000
@@ -32,7 +31,7 @@ HOUR_MS = 3_600_000
 TOPIC_ID = Uuid(b"0123456789abcdef")
 
 
-def with_bytes_per_item(build: Callable[[], T]) -> tuple[T, float]:
+def with_bytes_per_item[T](build: Callable[[], T]) -> tuple[T, float]:
     """Return the result, and the memory of one item."""
     tracemalloc.start()
     try:

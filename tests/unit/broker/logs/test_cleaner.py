@@ -113,7 +113,7 @@ def children() -> set[int]:
             try:
                 stat = Path(f"/proc/{entry}/stat").read_text()
                 command = Path(f"/proc/{entry}/cmdline").read_text()
-            except (FileNotFoundError, ProcessLookupError):
+            except FileNotFoundError, ProcessLookupError:
                 continue
             if int(stat.rpartition(")")[2].split()[1]) == os.getpid() and "cleaner_process" in command:
                 found.add(int(entry))

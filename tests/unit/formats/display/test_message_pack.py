@@ -55,7 +55,7 @@ def test_damaged_values_decode_only_if_the_library_decodes_them(msgpack: Any) ->
         data[rng.randrange(len(data))] = rng.randrange(256)
         try:
             msgpack.unpackb(data, strict_map_key=False, use_list=False, object_pairs_hook=tuple)
-        except (ValueError, msgpack.UnpackException):
+        except ValueError, msgpack.UnpackException:
             rejected += 1
             # The library also rejects the extension types that the specification reserves.
             result = shown(bytes(data))

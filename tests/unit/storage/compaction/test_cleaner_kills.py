@@ -225,7 +225,7 @@ def noticed(scratch: Path, clean_log) -> bool:
             build_image(disk.record, moment, str(image), seed * 1000 + number)
             try:
                 check(image, run, "", clean_log)
-            except (AssertionError, KafkaError, ValueError):
+            except AssertionError, KafkaError, ValueError:
                 return True
     return False
 

@@ -3,7 +3,7 @@
 import random
 from collections.abc import Callable
 from itertools import count
-from typing import Any, TypeVar
+from typing import Any
 
 import pytest
 
@@ -19,8 +19,6 @@ from ottla.streams import (
     VersionedStore,
 )
 from ottla.streams.durations import TIMESTAMP_MAX
-
-S = TypeVar("S")
 
 KEYS = [
     b"",
@@ -53,7 +51,7 @@ class Remote:
         app.stream("in").process(Run, definition)
         self.driver = TestDriver(app)
 
-    def __call__(self, function: Callable[[Any], S]) -> S:
+    def __call__[S](self, function: Callable[[Any], S]) -> S:
         self._calls.append(function)
         self.driver.send("in", b"")
         result: S = self._results.pop()

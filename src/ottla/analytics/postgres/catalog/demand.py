@@ -74,7 +74,7 @@ class Demand:
             return False
         try:
             self._database.execute("DESCRIBE " + self._select("SELECT 1", sources, conditions))
-        except (duckdb.BinderException, duckdb.CatalogException):
+        except duckdb.BinderException, duckdb.CatalogException:
             return False
         return True
 

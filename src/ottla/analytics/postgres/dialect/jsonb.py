@@ -103,7 +103,7 @@ def _containment(document: Node, wanted: object, builder: Builder) -> Node | Non
     """Return ``@>`` as comparisons of fields, if it looks for a constant object of scalars."""
     try:
         fields = json.loads(str(wanted), parse_float=Decimal)
-    except (ValueError, RecursionError):
+    except ValueError, RecursionError:
         return None
     if not isinstance(fields, dict) or not fields or any(isinstance(value, dict | list) for value in fields.values()):
         return None

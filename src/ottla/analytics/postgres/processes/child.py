@@ -133,7 +133,7 @@ def main(directory: str) -> None:
     watchdog = Watchdog(directory)
     try:
         SessionProcess(Pipe(sys.stdin.fileno()), watchdog).run()
-    except (EOFError, ConnectionError):
+    except EOFError, ConnectionError:
         watchdog.exit()
 
 

@@ -63,7 +63,7 @@ class Child:
                     self._cancelled.set()
                 else:
                     logs.emit(report)
-        except (EOFError, OSError):
+        except EOFError, OSError:
             self.kill()
             message = f"the process of the session ended unexpectedly, with status {self._process.wait()}"
             raise FatalError(SqlState.SYSTEM_ERROR, message) from None

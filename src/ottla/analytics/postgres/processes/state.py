@@ -63,7 +63,7 @@ def pickled_connect(function: object) -> bytes | None:
     file = io.BytesIO()
     try:
         _DataPickler(file).dump(function)
-    except (pickle.PicklingError, TypeError, AttributeError):
+    except pickle.PicklingError, TypeError, AttributeError:
         return None
     return file.getvalue()
 

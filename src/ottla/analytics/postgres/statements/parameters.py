@@ -107,5 +107,5 @@ class _Inference:
 
         try:
             return self._describe(self._parser.text(transform(query, typed_null)))[0].type
-        except (duckdb.ProgrammingError, duckdb.DataError, PostgresError):
+        except duckdb.ProgrammingError, duckdb.DataError, PostgresError:
             return None

@@ -6,7 +6,7 @@ from collections.abc import Callable, Iterable
 from datetime import tzinfo
 from functools import partial
 from itertools import islice
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 from uuid import UUID
 
 import pyarrow as pa
@@ -16,8 +16,6 @@ from ottla.analytics.postgres.errors import PostgresError, SqlState
 from ottla.analytics.postgres.values import numbers, times
 from ottla.analytics.postgres.values.arrays import array_text, pack_array
 from ottla.analytics.postgres.values.types import LISTS, Field, PgType, children, type_of
-
-_T = TypeVar("_T")
 
 _TEXT: Final[dict[str, Callable[[Any], str]]] = {
     "bool": lambda value: "t" if value else "f",
@@ -157,11 +155,11 @@ def _scalars(array: pa.Array, source: DuckDBPyType) -> list[Any]:
     return values
 
 
-def _regrouped(lists: pa.Array, elements: Iterable[_T]) -> list[list[_T] | None]:
+def _regrouped[T](lists: pa.Array, elements: Iterable[T]) -> list[list[T] | None]:
     """Divide the converted elements of ``lists.flatten()`` among the rows again."""
     remaining = iter(elements)
     return _each(lambda length: list(islice(remaining, length)), lists.value_lengths().to_pylist())
 
 
-def _each(convert: Callable[[Any], _T], values: Iterable[Any]) -> list[_T | None]:
+def _each[T](convert: Callable[[Any], T], values: Iterable[Any]) -> list[T | None]:
     return [None if value is None else convert(value) for value in values]

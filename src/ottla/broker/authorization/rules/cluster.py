@@ -5,7 +5,7 @@ Such a request is allowed or denied as a whole. A function under ``requires`` on
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Final, TypeAlias
+from typing import Any, Final
 
 from ottla.broker.authorization.access import Access, Denial
 from ottla.broker.authorization.responses import Handle, Rule, refuse, response_to
@@ -36,7 +36,7 @@ from ottla.wire.messages.elect_leaders_request import ElectLeadersRequest
 from ottla.wire.messages.elect_leaders_response import PartitionResult, ReplicaElectionResult
 from ottla.wire.messages.envelope_request import EnvelopeRequest
 
-Refusal: TypeAlias = Callable[[Access, Any, Denial], Any]
+type Refusal = Callable[[Access, Any, Denial], Any]
 """Returns the response to a denied request."""
 
 

@@ -8,7 +8,7 @@ answered with the errors of a coordinator.
 import asyncio
 from collections.abc import Callable, Mapping
 from random import Random
-from typing import TYPE_CHECKING, Any, TypeAlias
+from typing import TYPE_CHECKING, Any
 
 from ottla.broker.coordinators.coordinator_topic import (
     CoordinatorTopic,
@@ -43,9 +43,9 @@ if TYPE_CHECKING:
     from ottla.groups.records import ShardRecord
     from ottla.groups.shard import GroupShard, ShardDecision
 
-GroupCommand: TypeAlias = "Callable[[GroupShard, int, int], ShardDecision]"
+type GroupCommand = "Callable[[GroupShard, int, int], ShardDecision]"
 """Arguments: shard, steady clock in milliseconds, token for a later answer."""
-GroupDriver: TypeAlias = "MachineDriver[GroupShard, ShardRecord]"
+type GroupDriver = "MachineDriver[GroupShard, ShardRecord]"
 _Overrides = Mapping[str, Mapping[str, str]]
 _DeletedTopics = tuple[tuple[str, Uuid], ...]
 

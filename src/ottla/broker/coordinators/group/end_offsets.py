@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Iterable, Sequence
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -19,7 +19,7 @@ LATEST: Final = -1
 EARLIEST: Final = -2
 _CONSUMER: Final = -1
 
-Ends: TypeAlias = dict[TopicPartition, int | KafkaError]
+type Ends = dict[TopicPartition, int | KafkaError]
 
 
 class EndOffsets(Struct, frozen=True, kw_only=True):

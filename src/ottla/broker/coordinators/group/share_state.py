@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Awaitable, Callable, Collection, Iterable, Mapping
-from typing import Final, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from ottla.broker.coordinators.group.coordinator import GroupCommand, GroupCoordinator
 from ottla.broker.coordinators.share.persister import Persister
@@ -16,7 +16,6 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)
 
-ResultT = TypeVar("ResultT")
 
 CONCURRENT_PARTITIONS_MAX: Final = 1_000
 TURN_SECONDS_MAX: Final = 10.0
@@ -120,7 +119,7 @@ class ShareGroupState:
         return max((found.state_epoch for found in summaries.values() if isinstance(found, StateSummary)), default=0)
 
 
-async def _for_each(
+async def _for_each[ResultT](
     partitions: Iterable[PartitionId], call: Callable[[PartitionId], Awaitable[ResultT]]
 ) -> dict[PartitionId, ResultT | KafkaError]:
     """Call ``call`` for the partitions concurrently, so that the persister can batch them."""

@@ -6,7 +6,6 @@ to the oldest snapshot that is still needed, and retention deletes the segments 
 
 from collections.abc import Callable
 from contextlib import suppress
-from typing import TypeAlias
 
 from ottla.broker.coordinators.coordinator_topic import CoordinatorTopic, CreateTopic, as_coordinator
 from ottla.broker.coordinators.machine_driver import DrivenPartition, DriverState, MachineDriver
@@ -32,7 +31,7 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 log = get_logger(__name__)
 
-ShareDriver: TypeAlias = MachineDriver[ShareShard, ShareRecord]
+type ShareDriver = MachineDriver[ShareShard, ShareRecord]
 
 
 class ShareCoordinator:

@@ -7,7 +7,7 @@ import asyncio
 from collections import defaultdict
 from collections.abc import Mapping
 from functools import partial
-from typing import Any, Final, NamedTuple, TypeAlias, assert_never
+from typing import Any, Final, NamedTuple, assert_never
 
 from ottla.broker.cluster.broker_channel import BrokerChannel, Rounds
 from ottla.model import Uuid
@@ -25,8 +25,8 @@ from ottla.wire.messages import read_share_group_state_summary_request as summar
 from ottla.wire.messages import write_share_group_state_request as write
 from ottla.wire.share_losses import decode_losses, encode_losses
 
-Commands: TypeAlias = Mapping[SharePartitionKey, StateCommand]
-Outcomes: TypeAlias = dict[SharePartitionKey, object]
+type Commands = Mapping[SharePartitionKey, StateCommand]
+type Outcomes = dict[SharePartitionKey, object]
 """The response to each command, or its ``KafkaError``."""
 
 

@@ -6,7 +6,7 @@ As in Apache Kafka, a request without a group id, or with a topic without partit
 
 from collections.abc import Callable
 from functools import partial
-from typing import Any, Generic, TypeVar
+from typing import Any
 
 from msgspec import Struct
 
@@ -18,10 +18,8 @@ from ottla.shares.state import SharePartitionKey
 from ottla.wire import DecodeError
 from ottla.wire.errors import ErrorCode, KafkaError
 
-DataT = TypeVar("DataT")
 
-
-class StateApi(Struct, Generic[DataT], frozen=True, kw_only=True):
+class StateApi[DataT](Struct, frozen=True, kw_only=True):
     """The parts in which the APIs differ. The last three are the classes of the response."""
 
     command_of: Callable[[DataT], StateCommand]

@@ -10,7 +10,7 @@ completed, also by the previous leader. A broker that loses the partition stops 
 import asyncio
 from collections.abc import Awaitable, Callable, Coroutine, Sequence
 from contextlib import suppress
-from typing import TYPE_CHECKING, Any, TypeAlias, TypeVar
+from typing import TYPE_CHECKING, Any
 
 from ottla.broker.coordinators.coordinator_topic import (
     CoordinatorTopic,
@@ -45,10 +45,9 @@ log = get_logger(__name__)
 COMMIT_SECONDS_MAX = 30.0
 """An answer waits at most this long until its records are replicated. Clients wait as long for a response."""
 
-T = TypeVar("T")
-TransactionCommand: TypeAlias = "Callable[[TransactionShard, int, int], TransactionDecision]"
+type TransactionCommand = "Callable[[TransactionShard, int, int], TransactionDecision]"
 """Arguments: shard, steady clock in milliseconds, token for a later answer (not used by transaction shards)."""
-TransactionDriver: TypeAlias = "MachineDriver[TransactionShard, TransactionRecord]"
+type TransactionDriver = "MachineDriver[TransactionShard, TransactionRecord]"
 
 
 class TransactionCoordinator:
@@ -103,7 +102,7 @@ class TransactionCoordinator:
         """Do the same for a command that begins a transaction, and wait if the previous one is just ending."""
         return await self.repeat(transactional_id, lambda: self.ask(transactional_id, command))
 
-    async def repeat(self, transactional_id: str, ask: Callable[[], Awaitable[T]]) -> T:
+    async def repeat[T](self, transactional_id: str, ask: Callable[[], Awaitable[T]]) -> T:
         """Return the answer of ``ask``, which begins a transaction here or at another coordinator. Call it again while
         the previous transaction is ending.
 

@@ -6,7 +6,7 @@ Records are acquired only in the call that answers the fetch, so no lock runs do
 import asyncio
 from collections.abc import Callable, Iterator
 from math import ceil
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -22,7 +22,7 @@ from ottla.wire.errors import KafkaError
 REFRESH_WAIT_MS: Final = 250
 """Bounds the time for which a slow share coordinator delays the records of other partitions."""
 
-Fetched: TypeAlias = dict[SharePartitionKey, Delivery | KafkaError]
+type Fetched = dict[SharePartitionKey, Delivery | KafkaError]
 
 
 class ShareFetchLimits(Struct, frozen=True, kw_only=True):

@@ -2,7 +2,7 @@
 
 import asyncio
 from collections.abc import Callable, Iterator
-from typing import Final, TypeAlias
+from typing import Final
 
 from msgspec import Struct
 
@@ -18,7 +18,7 @@ from ottla.wire.errors import ErrorCode, KafkaError
 
 IDLE_SECONDS: Final = 60.0
 
-MayRead: TypeAlias = Callable[[str], bool] | None
+type MayRead = Callable[[str], bool] | None
 """Authorizes a topic. None if the broker has no authorizer."""
 
 

@@ -8,7 +8,7 @@ from bisect import bisect_left, bisect_right
 from collections.abc import Callable, Iterator
 from itertools import islice
 from operator import attrgetter
-from typing import Final, NamedTuple, TypeAlias
+from typing import Final, NamedTuple
 
 from ottla.broker.logs.missing_bucket import RemoteReadRefusals
 from ottla.broker.replicas.fetch import ReadRemote
@@ -25,7 +25,7 @@ REMOTE_READ_BYTES: Final = 1024 * 1024
 ABORTED_LOOKAHEAD_OFFSETS: Final = 100_000
 """The transaction indexes are searched for this many offsets at a time."""
 
-Records: TypeAlias = FileRegion | memoryview
+type Records = FileRegion | memoryview
 
 
 class Batches(NamedTuple):

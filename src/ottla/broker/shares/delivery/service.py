@@ -6,7 +6,6 @@ A session ends with its final request, or with the connection that opened it. Bo
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
-from typing import TypeAlias
 
 from ottla.broker.shares.delivery.dead_letter_topics import DeadLetterTopics
 from ottla.broker.shares.delivery.fetch import Fetched, ShareFetch, ShareFetchLimits
@@ -26,7 +25,7 @@ from ottla.shares.state import DeliveryState, SharePartitionKey
 from ottla.wire.errors import ErrorCode, KafkaError
 from ottla.wire.in_flight import DeliveryWait
 
-Acknowledged: TypeAlias = dict[SharePartitionKey, KafkaError | None]
+type Acknowledged = dict[SharePartitionKey, KafkaError | None]
 
 
 class ShareDelivery:

@@ -75,7 +75,7 @@ def check_health(*, in_sync: bool = False) -> str | None:
     try:
         ready = json.loads(_ready_file().read_text())
         lagging = [replica for file in _ready_files() for replica in json.loads(file.read_text())["lagging"]]
-    except (OSError, ValueError):
+    except OSError, ValueError:
         return "the node is not ready; this check needs `ottla start --container`"
     if in_sync and lagging:
         return f"replicas that are not in sync yet: {len(lagging)}, such as {lagging[0]}"

@@ -75,7 +75,7 @@ def as_one_line(value: bytes) -> bytes:
         return value
     try:
         return msgspec.json.format(value, indent=-1)  # It copies numbers and strings as they are written.
-    except (msgspec.DecodeError, RecursionError):  # It is stricter, for example about half a surrogate pair.
+    except msgspec.DecodeError, RecursionError:  # It is stricter, for example about half a surrogate pair.
         return _STRING_OR_SPACE.sub(rb"\1", value)
 
 

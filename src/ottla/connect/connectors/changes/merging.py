@@ -1,13 +1,9 @@
 """The net effect of a sequence of changes to one table."""
 
 from collections.abc import Callable, Hashable
-from typing import Generic, TypeVar
-
-Key = TypeVar("Key", bound=Hashable)
-Row = TypeVar("Row")
 
 
-class NetChanges(Generic[Key, Row]):
+class NetChanges[Key: Hashable, Row]:
     """Merges the changes of each key. Apply the result in this order: the truncate, the deletes, the writes.
 
     A key that is deleted and written again is in both ``deletes`` and ``writes``: the new row inherits nothing from the

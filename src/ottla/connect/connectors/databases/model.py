@@ -129,7 +129,7 @@ class Database(Protocol):
         """Run a statement without parameters, and return its rows if it has any."""
         ...
 
-    def stream(self, query: str, size: int) -> Generator[Sequence[Row], None, None]:
+    def stream(self, query: str, size: int) -> Generator[Sequence[Row]]:
         """Yield a result of any length in parts of ``size`` rows. Nothing else may be run until the iterator ends."""
         ...
 

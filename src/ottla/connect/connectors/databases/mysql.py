@@ -154,7 +154,7 @@ class Mysql:
             cursor.execute(statement)
             return tuple(cursor.fetchall())
 
-    def stream(self, query: str, size: int) -> Generator[Sequence[Row], None, None]:
+    def stream(self, query: str, size: int) -> Generator[Sequence[Row]]:
         cursor = self.connection.cursor(SSCursor)
         cursor.execute(query)
         try:

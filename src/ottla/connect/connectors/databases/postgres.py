@@ -153,7 +153,7 @@ class Postgres:
         cursor = self.connection.execute(statement.encode())
         return [] if cursor.description is None else cursor.fetchall()
 
-    def stream(self, query: str, size: int) -> Generator[Sequence[Row], None, None]:
+    def stream(self, query: str, size: int) -> Generator[Sequence[Row]]:
         self.execute("BEGIN; SET LOCAL idle_in_transaction_session_timeout = 0")
         try:
             self.execute(f"DECLARE result NO SCROLL CURSOR FOR {query}")

@@ -72,7 +72,7 @@ class Sqlite:
     def execute(self, statement: str) -> Sequence[Row]:
         return self.connection.execute(statement).fetchall()
 
-    def stream(self, query: str, size: int) -> Generator[Sequence[Row], None, None]:
+    def stream(self, query: str, size: int) -> Generator[Sequence[Row]]:
         # An open cursor would lock out the application's writes for as long as Kafka takes.
         self.execute("DROP TABLE IF EXISTS temp.ottla_result")
         self.execute(f"CREATE TEMP TABLE ottla_result AS {query}")

@@ -60,7 +60,7 @@ _log = get_logger(__name__)
 class _Running(Struct):
     table: TableId
     backfill: Backfill
-    turns: Generator[Turn, None, None]
+    turns: Generator[Turn]
     row_filter: RowFilter | None = None
     """It is set while the rows are being read."""
     has_shown_key: bool = False
@@ -402,7 +402,7 @@ class Backfills:
                 return
         self._end_comparison()
 
-    def _compare(self, table: TableId, backfill: Backfill) -> Generator[Turn, None, None]:
+    def _compare(self, table: TableId, backfill: Backfill) -> Generator[Turn]:
         assert backfill.baseline is not None
         if (found := self._locate(table, backfill.baseline)) is None:
             return

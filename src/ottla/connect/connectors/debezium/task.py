@@ -32,7 +32,7 @@ _log = get_logger(__name__)
 class Database(Protocol):
     """The database's part of a task."""
 
-    def run(self) -> Generator[bool, None, None]:
+    def run(self) -> Generator[bool]:
         """Check where the task can resume, take the snapshots that are due, then stream."""
         ...
 

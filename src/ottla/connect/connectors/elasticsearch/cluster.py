@@ -144,13 +144,13 @@ class Cluster:
         response = self._request("GET", f"/{_segment(pattern)}?expand_wildcards=all")
         return {} if response.status == 404 else dict(_decode(response, dict, f"read the definition of {pattern}"))
 
-    def document_ids(self, index: str) -> Generator[list[str], None, None]:
+    def document_ids(self, index: str) -> Generator[list[str]]:
         """Yield the IDs of all documents of an index, in batches."""
         with closing(self._scroll(index, source=False)) as pages:
             for hits in pages:
                 yield [hit["_id"] for hit in hits]
 
-    def other_fields(self, index: str, known: Collection[str]) -> Generator[set[str], None, None]:
+    def other_fields(self, index: str, known: Collection[str]) -> Generator[set[str]]:
         """Yield the fields other than the known ones in which documents have a value, for each batch of them."""
         with closing(self._scroll(index, source={"excludes": sorted(known)})) as pages:
             for hits in pages:
@@ -184,7 +184,7 @@ class Cluster:
         for node in self._nodes:
             node.close()
 
-    def _scroll(self, index: str, *, source: object) -> Generator[list[dict[str, Any]], None, None]:
+    def _scroll(self, index: str, *, source: object) -> Generator[list[dict[str, Any]]]:
         self.refresh(index)
         purpose = f"read the documents of {index}"
         query = {"size": _IDS_PER_PAGE, "_source": source, "sort": ["_doc"]}

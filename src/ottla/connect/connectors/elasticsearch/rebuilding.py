@@ -81,7 +81,7 @@ class IndexTarget:
             return "replacing it would drop an index that the sink has not created: remove that"
         return None
 
-    def old_keys(self) -> Generator[Iterable[str], None, None]:
+    def old_keys(self) -> Generator[Iterable[str]]:
         if (state := state_in(self._cluster.mapping(self._name) or {})) is not None:
             self._old_key = state.key
             yield from self._cluster.document_ids(self._name)

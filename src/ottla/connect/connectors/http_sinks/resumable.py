@@ -3,7 +3,6 @@
 from abc import abstractmethod
 from collections import deque
 from collections.abc import Iterable, Sequence
-from typing import Generic, TypeVar
 
 from ottla.connect.api import RetriableError, SinkContext, SinkRecord, SinkTask
 from ottla.runtime.logging import get_logger
@@ -11,10 +10,10 @@ from ottla.wire.conditions import is_erasure
 
 log = get_logger(__name__)
 
-Work = TypeVar("Work")
 
-
-class ResumableTask(SinkTask, Generic[Work]):
+class ResumableTask[Work](
+    SinkTask,
+):
     """Turns records into a queue of work, and keeps the queue while the worker backs off."""
 
     def __init__(self, context: SinkContext) -> None:

@@ -94,7 +94,7 @@ class Destination:
         """Load the table or create it. Return None if the change would only remove rows from a new table."""
         try:
             table = self._load()
-        except (NoSuchTableError, NoSuchNamespaceError):
+        except NoSuchTableError, NoSuchNamespaceError:
             if not self._options.auto_create:
                 raise MissingTableError(f"the table {self._name} does not exist") from None
             if change.value is None or change.operation is Operation.DELETE:

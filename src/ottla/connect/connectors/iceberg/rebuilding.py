@@ -70,7 +70,7 @@ class RowReader:
         for record in records:
             try:
                 changes += self._changes(record)
-            except (ValueError, UnusableNameError):
+            except ValueError, UnusableNameError:
                 invalid_count += 1
         return changes, invalid_count
 
@@ -134,7 +134,7 @@ class TableTarget:
                 lost.append(f"columns of the branch {name}")
         return f"replacing it would drop {', '.join(lost)}: remove that, {_RENAME}" if lost else None
 
-    def old_keys(self) -> Generator[Iterable[str], None, None]:
+    def old_keys(self) -> Generator[Iterable[str]]:
         table = self._find()
         if table is None:
             return
@@ -199,7 +199,7 @@ class TableTarget:
     def _find(self) -> Table | None:
         try:
             return load_table(self._task.catalog, self._name, self._options)
-        except (NoSuchTableError, NoSuchNamespaceError):
+        except NoSuchTableError, NoSuchNamespaceError:
             return None
 
     def _compile_old_key(self, layout: Layout) -> Convert:

@@ -160,7 +160,7 @@ class IcebergSinkTask(SinkTask):
             return False
         try:
             return ownership.is_own(self._catalog.load_table(table).schema())
-        except (NoSuchTableError, NoSuchNamespaceError):
+        except NoSuchTableError, NoSuchNamespaceError:
             return True
 
     def open_target(self, table: str, reason: str) -> TableTarget:

@@ -169,5 +169,5 @@ def _default(column: ColumnDefinition, value_type: ValueType) -> Default | None:
         if column.type == "timestamp":
             return Default(temporal_types.iso_timestamp(value))
         return Default(value if value_type.convert is None else value_type.convert(value))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return None  # The server accepts more notations. Rows have their values in any case.

@@ -123,7 +123,7 @@ class Snapshots:
             of_table = source | {"db": table.namespace, "table": table.name}
             try:
                 yield from self._copy(scan, position, of_table, is_first=scan is scans[0], is_last=scan is scans[-1])
-            except (RefusedError, ValueError):
+            except RefusedError, ValueError:
                 # DDL has changed the table, and this transaction cannot read it any more.
                 self._release_tables()
                 self._queue.postpone(self._queue.pending[table])
@@ -197,7 +197,7 @@ class Snapshots:
         for table in self._capture.tracked():
             try:
                 statements[table] = self._server.describe(table)
-            except (RefusedError, ValueError):
+            except RefusedError, ValueError:
                 history.put(table, None)  # It is reported if its rows are needed.
             else:
                 history.put(table, statements[table][1])
@@ -279,7 +279,7 @@ class Snapshots:
         try:
             scan = self._scan(request)
             has_rows = self._connection.query(f"{scan.select(ordered=False)} LIMIT 1")
-        except (RefusedError, ValueError):
+        except RefusedError, ValueError:
             self._queue.postpone(request)
             return None
         finally:

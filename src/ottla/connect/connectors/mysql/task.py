@@ -67,7 +67,7 @@ class BinlogTask(SourceTask):
         self._snapshots.close()
         self._capture.connection.close()
 
-    def run(self) -> Generator[bool, None, None]:
+    def run(self) -> Generator[bool]:
         if self._mode != "initial_only":
             _refuse(checks.wrong_settings(self._capture))
         position = self._restore()

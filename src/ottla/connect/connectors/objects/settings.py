@@ -1,7 +1,7 @@
 """The settings that sinks and sources share."""
 
 import re
-from typing import Final, TypeVar
+from typing import Final
 from urllib.parse import urlsplit
 
 from ottla.connect.api import Setting, Type, Values
@@ -15,12 +15,10 @@ FORMATS: Final = ("AvroFormat", "ByteArrayFormat", "CsvFormat", "JsonFormat", "P
 _ESCAPE: Final = re.compile(r"\\(u[0-9a-fA-F]{4}|[nrt\\])")
 _ESCAPED: Final = {"n": "\n", "r": "\r", "t": "\t", "\\": "\\"}
 
-T = TypeVar("T")
 
-
-def given(config: Values, setting: Setting[T], default: T) -> T:
+def given[T](config: Values, setting: Setting[T], default: T) -> T:
     """Return a setting that not every provider has, or ``default`` if it is not set."""
-    return config[setting] if setting in config else default  # noqa: SIM401 - not a dictionary
+    return config[setting] if setting in config else default
 
 
 def format_of(class_name: str) -> str:

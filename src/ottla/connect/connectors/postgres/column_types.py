@@ -261,5 +261,5 @@ def _default(attribute: Attribute, sql_type: SqlType, value_type: ValueType) -> 
         if sql_type.base == "numeric" and (scale := _size("numeric", attribute.modifier)[1]) is not None:
             text = with_scale(text, scale)
         return Default((value_type.convert or str)(text))
-    except (ValueError, ArithmeticError):
+    except ValueError, ArithmeticError:
         return None

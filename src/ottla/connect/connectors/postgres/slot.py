@@ -129,7 +129,7 @@ class Slot:
     def drop(self) -> None:
         self._queries.query(f"SELECT pg_drop_replication_slot({literal(self.name)})")
 
-    def start(self, lsn: int, publications: Sequence[str]) -> Generator[bool, None, None]:
+    def start(self, lsn: int, publications: Sequence[str]) -> Generator[bool]:
         """Stream the transactions that commit at or after an LSN."""
         timeout_ms = self._connection.value("SELECT setting::int FROM pg_settings WHERE name = 'wal_sender_timeout'")
         names = ",".join(map(identifier, publications))

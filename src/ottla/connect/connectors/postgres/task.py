@@ -104,7 +104,7 @@ class PostgresTask(SourceTask):
                 self._drop_slot(self._slot)
         self._database.connection.close()
 
-    def run(self) -> Generator[bool, None, None]:
+    def run(self) -> Generator[bool]:
         if (version := self._database.connection.version) < VERSION_MIN:
             raise PermanentError(f"PostgreSQL {version} is not supported: the connector needs {VERSION_MIN} or later")
         if is_first_start := not self._loop.stored:

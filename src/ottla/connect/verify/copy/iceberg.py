@@ -24,7 +24,7 @@ class IcebergSide:
     def columns(self, table: Sequence[str]) -> Sequence[Column]:
         try:
             fields = self._catalog.load_table(self.name_of(table)).schema().fields
-        except (NoSuchTableError, NoSuchNamespaceError):
+        except NoSuchTableError, NoSuchNamespaceError:
             return ()
         return [Column(name=field.name, type=str(field.field_type), family="other") for field in fields]
 

@@ -9,7 +9,7 @@ from ottla.connect.verify.control import CannotTell
 from ottla.connect.verify.copy.queries import Selection, checksums_query, rows_query
 from ottla.services.errors import describe
 
-Rows = Generator[Sequence[Sequence[Any]], None, None]
+Rows = Generator[Sequence[Sequence[Any]]]
 """Batches of rows, each of which is its bucket and then its values."""
 
 _FETCH_ROWS: Final = 500

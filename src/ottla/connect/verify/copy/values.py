@@ -50,7 +50,7 @@ def canonical_of(source: Column, *, is_json: bool = False) -> Canonical:
     def canonical(value: Any) -> str:
         try:
             return convert(value)
-        except (ValueError, ArithmeticError, TypeError):
+        except ValueError, ArithmeticError, TypeError:
             return repr(value)
 
     return canonical

@@ -85,7 +85,7 @@ class JsonMessages:
         shared = {keyword: self._root[keyword] for keyword in _ROOT_KEYWORDS if keyword in self._root}
         try:
             return json_validator(json.dumps(shared | {"allOf": [branch]}), self._references)
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return None
 
 

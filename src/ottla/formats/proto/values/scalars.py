@@ -89,7 +89,7 @@ def _is_integral(value: Any) -> bool:
 def _float(value: Any) -> float:
     try:
         number = float(value)
-    except (TypeError, ValueError):
+    except TypeError, ValueError:
         raise ProtoError(f"{value!r} is not a number") from None
     except OverflowError:
         raise ProtoError("the number does not fit into double") from None
@@ -125,7 +125,7 @@ def _from_text(convert: Convert, parse: Callable[[str], Any], expected: str) -> 
         if isinstance(value, str):
             try:
                 value = parse(value)
-            except (ValueError, KeyError):
+            except ValueError, KeyError:
                 raise ProtoError(f"{value[:40]!r} is not valid {expected}") from None
         return convert(value)
 

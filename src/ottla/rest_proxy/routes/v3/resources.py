@@ -1,7 +1,7 @@
 """What all resources of the v3 API share: a ``kind``, their own URL and name, and links to related resources."""
 
 from collections.abc import Awaitable, Callable, Iterable
-from typing import Any, Final, Generic, TypeVar
+from typing import Any, Final
 from urllib.parse import quote
 
 from msgspec import Struct, field
@@ -39,10 +39,7 @@ class Resource(Struct, frozen=True, kw_only=True, tag_field="kind"):
     cluster_id: str
 
 
-ResourceT = TypeVar("ResourceT", bound=Resource)
-
-
-class Resources(Struct, Generic[ResourceT], frozen=True):
+class Resources[ResourceT: Resource](Struct, frozen=True):
     """A list of resources."""
 
     kind: str
@@ -83,13 +80,15 @@ async def cluster_of(call: Call) -> Place:
     return cluster_place(call, cluster_id)
 
 
-def listing(call: Call, kind: type[ResourceT], members: Iterable[ResourceT]) -> Resources[ResourceT]:
+def listing[ResourceT: Resource](
+    call: Call, kind: type[ResourceT], members: Iterable[ResourceT]
+) -> Resources[ResourceT]:
     path, query = call.request.scope["path"], call.request.url.query
     page = Page(call.base_url + path + (f"?{query}" if query else ""))
     return Resources(f"{kind.__struct_config__.tag}List", page, list(members))
 
 
-def one_of(members: Iterable[ResourceT], missing: str) -> ResourceT:
+def one_of[ResourceT: Resource](members: Iterable[ResourceT], missing: str) -> ResourceT:
     """Return the first resource. Raises ``HttpError`` 404 with the message ``missing``."""
     for member in members:
         return member

@@ -80,7 +80,7 @@ async def provide(
         for query in recomputation.queries:
             if query.sink is not None:
                 await provisioning.provide_sink(query, await _topic_options(query, catalog, cluster), cluster)
-    except (SqlError, KafkaError):
+    except SqlError, KafkaError:
         with suppress(KafkaError, OSError):
             await delete(recomputation, cluster, in_use)
         raise

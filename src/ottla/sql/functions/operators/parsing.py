@@ -81,7 +81,7 @@ def parse_timestamp(text: str) -> int:
             start_of_day = datetime.fromisoformat(f"{match['date']}T00:00{match['offset']}")
             return epoch_milliseconds(start_of_day) + UNIT_MS["DAY"]
         return epoch_milliseconds(datetime.fromisoformat(complete))
-    except (ValueError, OverflowError):
+    except ValueError, OverflowError:
         raise _invalid(text, "timestamp", "2026-01-31T12:00:00") from None
 
 

@@ -8,7 +8,7 @@ from typing import Final
 from ottla.sql.functions.budget import ELEMENT_COST
 from ottla.sql.functions.definitions import ArrayOf, ScalarFunction, T
 from ottla.sql.functions.scalars.overloads import STRING_AND_BYTES, any_number, length_cost, overloads
-from ottla.sql.functions.scalars.utf16 import Text, from_units, length, units
+from ottla.sql.functions.scalars.utf16 import from_units, length, units
 from ottla.sql.types import BYTES, INTEGER, STRING, map_type
 
 _TRIMMED: Final = "".join(map(chr, range(ord(" ") + 1)))
@@ -16,7 +16,7 @@ _WORD_START: Final = re.compile(r"(?<!\S)\S", re.ASCII)
 _UNICODE_ESCAPE: Final = re.compile(r"\\u+([0-9a-fA-F]{4})")
 
 
-def characters(text: Text) -> list[Text]:
+def characters[Text: (str, bytes)](text: Text) -> list[Text]:
     """Split at every position. An empty text has one empty part."""
     text = units(text)
     return [from_units(text[index : index + 1]) for index in range(len(text) or 1)]
@@ -32,11 +32,11 @@ def _unescaped(escapes: str) -> str | None:
     return from_units(_UNICODE_ESCAPE.sub(lambda escape: chr(int(escape[1], 16)), escapes))
 
 
-def _joined(separator: Text | None, *parts: Text | None) -> Text | None:
+def _joined[Text: (str, bytes)](separator: Text | None, *parts: Text | None) -> Text | None:
     return None if separator is None else separator.join([part for part in parts if part is not None])
 
 
-def _joined_cost(separator: Text | None, *parts: Text | None) -> int:
+def _joined_cost[Text: (str, bytes)](separator: Text | None, *parts: Text | None) -> int:
     return len(separator or "") * len(parts) + length_cost(*parts)
 
 
@@ -78,7 +78,7 @@ def _instr_cost(text: str | None, part: str | None, _position: int | None = 1, o
     return size + min(max(occurrence or 0, 0), size) * (len(part or "") + ELEMENT_COST)
 
 
-def _padded(text: Text, size: int, padding: Text, *, left: bool) -> Text | None:
+def _padded[Text: (str, bytes)](text: Text, size: int, padding: Text, *, left: bool) -> Text | None:
     if size < 0 or not padding:
         return None
     text, padding = units(text)[:size], units(padding)
@@ -87,7 +87,7 @@ def _padded(text: Text, size: int, padding: Text, *, left: bool) -> Text | None:
     return from_units(filling + text if left else text + filling)
 
 
-def _padded_cost(text: Text, size: int, padding: Text) -> int:
+def _padded_cost[Text: (str, bytes)](text: Text, size: int, padding: Text) -> int:
     return len(text) + len(padding) + max(size, 0) if padding else 0
 
 
@@ -95,11 +95,11 @@ def _replace_cost(text: str, old: str, new: str) -> int:
     return len(text) + text.count(old) * len(new)
 
 
-def _split(text: Text, delimiter: Text) -> list[Text]:
+def _split[Text: (str, bytes)](text: Text, delimiter: Text) -> list[Text]:
     return text.split(delimiter) if delimiter else characters(text)
 
 
-def _split_cost(text: Text, delimiter: Text, *_others: Text) -> int:
+def _split_cost[Text: (str, bytes)](text: Text, delimiter: Text, *_others: Text) -> int:
     return len(text) + text.count(delimiter) * ELEMENT_COST
 
 
@@ -110,13 +110,13 @@ def _split_to_map(text: str, entry_delimiter: str, key_delimiter: str) -> dict[s
     return {entry[0]: entry[1] for entry in entries if len(entry) > 1}
 
 
-def _substring(text: Text, position: float, size: float | None = None) -> Text:
+def _substring[Text: (str, bytes)](text: Text, position: float, size: float | None = None) -> Text:
     text, position = units(text), int(position)
     start = max(len(text) + position if position < 0 else position - 1, 0)
     return from_units(text[start:] if size is None else text[start : start + max(int(size), 0)])
 
 
-def _substring_cost(text: Text, _position: float, size: float | None = None) -> int:
+def _substring_cost[Text: (str, bytes)](text: Text, _position: float, size: float | None = None) -> int:
     return len(text) if size is None or not text.isascii() else min(len(text), max(int(size), 0))
 
 

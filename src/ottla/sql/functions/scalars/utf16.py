@@ -1,15 +1,13 @@
 """Java's strings, whose lengths, positions and order count UTF-16 code units, not code points."""
 
 import re
-from typing import Final, TypeVar
-
-Text = TypeVar("Text", str, bytes)
+from typing import Final
 
 _SUPPLEMENTARY: Final = re.compile("[\U00010000-\U0010ffff]")
 _SURROGATE: Final = re.compile("[\ud800-\udfff]")
 
 
-def units(text: Text) -> Text:
+def units[Text: (str, bytes)](text: Text) -> Text:
     """Return a string with a pair of surrogates for each character beyond U+FFFF. Bytes stay as they are."""
     if isinstance(text, bytes):
         return text
@@ -18,7 +16,7 @@ def units(text: Text) -> Text:
     return text.translate({code: _surrogates(code) for code in map(ord, set(text)) if code > 0xFFFF})
 
 
-def from_units(text: Text) -> Text:
+def from_units[Text: (str, bytes)](text: Text) -> Text:
     """Undo ``units``. Half a pair becomes ``?``, as it does when Java encodes it."""
     if isinstance(text, bytes):
         return text

@@ -43,7 +43,7 @@ class PartitionWatch:
                     await asyncio.sleep(coalesced(INTERVAL_SECONDS))
                     try:
                         await self._look_up_regularly()
-                    except (OSError, KafkaError):  # The consumers report what is wrong with their own topics.
+                    except OSError, KafkaError:  # The consumers report what is wrong with their own topics.
                         self._report({})
         finally:
             del self._topics[observe]

@@ -121,7 +121,7 @@ class Reader:
             raise TopologyError(f"an input topic was deleted: {error.message}") from None
         except AuthorizationError:
             raise
-        except (ConnectionError, KafkaError):
+        except ConnectionError, KafkaError:
             self.schedule_topic_check()
 
     def close(self) -> None:

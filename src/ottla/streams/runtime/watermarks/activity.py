@@ -7,7 +7,7 @@ until it has had no new record for so long (``Activity``).
 
 from collections.abc import Mapping
 from math import inf
-from typing import Final, Generic, NamedTuple, TypeVar
+from typing import Final, NamedTuple
 
 from ottla.client import TopicPartition
 from ottla.streams.event_time.reorder import NO_TIME
@@ -16,8 +16,6 @@ QUIET_SECONDS: Final = 3.0
 """After so long without an advance, a writer is idle. The last results of a backlog can wait as long."""
 CURRENT_MS: Final = 5_000
 """How old a record with the current time can be when a lookup finds its commit."""
-
-Writer = TypeVar("Writer")
 
 
 class Activity:
@@ -41,7 +39,7 @@ class Activity:
         return active
 
 
-class LaggingWriters(Generic[Writer]):
+class LaggingWriters[Writer]:
     """Finds the upstream tasks that have no backlog, but whose producers are active and behind in event time.
 
     A writer is active while its order time advances, so neither a quiet partition nor one whose records are all

@@ -4,7 +4,7 @@ import asyncio
 import time
 from collections.abc import Callable, Collection, Iterable, Mapping
 from math import inf
-from typing import Final, TypeVar
+from typing import Final
 
 from ottla.client import Admin, AuthorizationError, KafkaError, TopicPartition
 from ottla.runtime.logging import get_logger
@@ -25,7 +25,6 @@ from ottla.streams.topology import walk
 
 log = get_logger(__name__)
 
-T = TypeVar("T")
 
 SPACING_SECONDS_MIN: Final = 0.02
 """The shortest time between two lookups."""
@@ -448,7 +447,7 @@ def _is_waiting(intake: Intake) -> bool:
     return intake.task.watermark.waits and not intake.is_caught_up()
 
 
-def _results(results: Mapping[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
+def _results[T](results: Mapping[TopicPartition, T | KafkaError]) -> dict[TopicPartition, T]:
     """Return the results of a request for several partitions, or raise the first error."""
     successes = {}
     for partition, result in results.items():

@@ -68,7 +68,7 @@ def key_writer(field: DataType) -> Callable[[Any], str]:
     def write(value: Any) -> str:
         try:
             number = notation.read(value)
-        except (TypeError, ValueError):
+        except TypeError, ValueError:
             return repr(value)
         return f"{number.numerator:x}/{number.denominator:x}"  # Python limits the length of decimal text.
 

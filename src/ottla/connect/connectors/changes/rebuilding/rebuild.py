@@ -29,7 +29,7 @@ from ottla.connect.connectors.changes.unchanged import Placeholders
 _LOAD_SHARE: Final = 0.2
 """Loads that fail, and reading the old table's keys again, each take at most this share of the time."""
 
-Steps = Generator[bool, None, None]
+Steps = Generator[bool]
 """Yields True if it has to wait for something, and False if it only gives others a turn."""
 
 
@@ -42,7 +42,7 @@ class Target(Protocol):
         """Return what a user would lose if the table were replaced, with the remedy."""
         ...
 
-    def old_keys(self) -> Generator[Iterable[str], None, None]:
+    def old_keys(self) -> Generator[Iterable[str]]:
         """Yield the keys of the table's rows, in batches."""
         ...
 

@@ -81,7 +81,7 @@ class Comparison:
         self._truncated_ns = 0
         self._is_truncated_after_baseline = False
 
-    def load(self) -> Generator[int, None, None]:
+    def load(self) -> Generator[int]:
         """Read the topic up to the baseline. After each batch, yield the number of its records."""
         for records in self._read(self.extent().starts, self.baseline.ends):
             self.index.put(self._latest(self._changes(records)))
@@ -102,7 +102,7 @@ class Comparison:
         converted = {wanted.index for wanted in exact}
         return Compared(self._match(exact, is_final=True), [index for index in remaining if index not in converted])
 
-    def follow(self) -> Generator[int, None, None]:
+    def follow(self) -> Generator[int]:
         """Read on to the current end of the topic. After each batch, yield the number of its records."""
         ends = self.extent().ends
         for records in self._read(dict(self._positions), ends):
@@ -126,7 +126,7 @@ class Comparison:
         stale = self.index.stale_keys(self._truncated_ns)
         yield from (Mismatch(key, "extra") for key in stale if not key.startswith(_NO_KEY))
 
-    def stale_records(self) -> Generator[list[tuple[StoredRecord, Version]], None, None]:
+    def stale_records(self) -> Generator[list[tuple[StoredRecord, Version]]]:
         """Read the last records of the stale keys again, in batches. The index has too little of them for a delete."""
         ranges = self.index.stale_ranges()
         starts = {partition: offsets.start for partition, offsets in ranges.items()}

@@ -108,7 +108,7 @@ class Conversion:
         encode_row = self.values.encoder(table.row_schema)
         try:
             return canonical_keys([encode_key(key) for key, _ in rows]), [encode_row(row) for _, row in rows]
-        except (ValueError, TypeError):
+        except ValueError, TypeError:
             return [], []
 
     def shape(self, table: TableSchema, samples: Rows, source: Row) -> Shape:

@@ -89,7 +89,7 @@ class ChangeReader:
         for record in records:
             try:
                 change = self.read(record)
-            except (ConfigError, ValueError):
+            except ConfigError, ValueError:
                 invalid_count += 1
                 continue
             if change is not None:
@@ -112,7 +112,7 @@ class ChangeReader:
             if isinstance(form, tuple) and any(tuple(value) != form for value in values):
                 return None
             keys, key_forms = zip(*map(self._key, records, values, repeat(form)), strict=True)
-        except (ConfigError, ValueError):
+        except ConfigError, ValueError:
             return None
         if key_forms.count(key_forms[0]) < len(records):
             return None

@@ -36,7 +36,7 @@ def delete_rows(session: Session, changes: Sequence[Change]) -> int:
     for change in changes:
         try:
             row = encoder.encode(change)
-        except (MisfitError, ValueError):  # The table cannot have such a row.
+        except MisfitError, ValueError:  # The table cannot have such a row.
             continue
         pairs = list(zip(row.statement.columns, row.values, strict=True))
         terms = [_equals(database, column, value) for column, value in pairs]

@@ -5,7 +5,7 @@ from collections.abc import Callable, Mapping
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from math import isclose
-from typing import Any, Final, TypeVar
+from typing import Any, Final
 
 from msgspec import Struct
 from msgspec.structs import replace
@@ -20,8 +20,6 @@ from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import Kind
 from ottla.formats.types.temporal import EPOCH, timestamp_of
 from ottla.formats.values.decimals import is_exact_double, to_decimal
-
-T = TypeVar("T")
 
 INTEGER_DIGITS_MAX: Final = 18
 """Numbers with more digits do not fit into 64 bits."""
@@ -249,7 +247,7 @@ def _time(text: str) -> time:
     return _parsed(time.fromisoformat, text, "a time of day")
 
 
-def _parsed(parse: Callable[[str], T], text: str, expected: str) -> T:
+def _parsed[T](parse: Callable[[str], T], text: str, expected: str) -> T:
     try:
         return parse(text)
     except ValueError:

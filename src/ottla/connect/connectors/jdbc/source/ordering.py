@@ -42,7 +42,7 @@ def register_functions(database: Database, mapping: FieldMapping) -> None:
     def sortable(value: Any) -> str | None:
         try:
             return _text(mapping.instant(value), UTC)
-        except (ValueError, TypeError, ArithmeticError):
+        except ValueError, TypeError, ArithmeticError:
             return None
 
     if database.dialect == "sqlite":

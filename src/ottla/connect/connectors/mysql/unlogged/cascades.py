@@ -107,7 +107,7 @@ class Cascades:
             rows = self._reader(parent, table_map).rows(event)
             images = zip(rows, rows, strict=True)
             return {name for before, after in images for index, name in watched if before[index] != after[index]}
-        except (MismatchError, PermanentError):
+        except MismatchError, PermanentError:
             return None
 
     def _deletes_by_update(self, parent: TableId, table_map: bytes, event: Event) -> bool:
@@ -120,7 +120,7 @@ class Cascades:
             rows = reader.rows(event)
             changes = (reader.current_change("u", old, new) for old, new in zip(rows, rows, strict=True))
             return any(operation == "d" for operation, _, _ in filter(None, changes))
-        except (MismatchError, PermanentError):
+        except MismatchError, PermanentError:
             return True
 
     def _reader(self, parent: TableId, table_map: bytes) -> RowReader:

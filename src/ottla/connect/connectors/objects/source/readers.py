@@ -54,7 +54,7 @@ def read_items(bucket: Bucket, stored: StoredObject, form: str, config: Values) 
             for item in _items(file, form, config, is_compressed=stored.name.endswith(".gz")):
                 line = item.line
                 yield item
-    except (ObjectStoreError, MemoryError):
+    except ObjectStoreError, MemoryError:
         raise
     except Exception as error:  # Decoders raise anything for damaged input.
         yield Item(

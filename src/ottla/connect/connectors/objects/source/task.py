@@ -36,7 +36,7 @@ class ObjectSourceTask(SourceTask):
         self._scan_seconds = config[provider.poll_interval] / 1000
         self._scan_at = 0.0
         self._pending: deque[Work] = deque()
-        self._rows: Generator[Row, None, None] | None = None
+        self._rows: Generator[Row] | None = None
         """Of the first pending work."""
         self._position = 0
         """How many rows have been taken from ``_rows``, without ``_held``."""
@@ -97,7 +97,7 @@ class ObjectSourceTask(SourceTask):
             if self._position > start:
                 self._listing.advance(work, self._position, done=False)
 
-    def _open(self, work: Work) -> Generator[Row, None, None]:
+    def _open(self, work: Work) -> Generator[Row]:
         readers = [read_items(self._bucket, stored, form, self._config) for stored, form in work.files.values()]
         missing = Item(0, error=ValueError("it has fewer records than the other files of the same name"))
         for items in zip_longest(*readers, fillvalue=missing):

@@ -135,7 +135,7 @@ class Continuity:
 
     def _check_last_transaction(
         self, position: Position, state: SlotState, connect: Callable[[], Slot]
-    ) -> Generator[bool, None, None]:
+    ) -> Generator[bool]:
         """Decode the WAL from the last transaction to the position again. It must have that one, and no other.
 
         A copy of the data directory that is started without recovery stays on its timeline, so only this reveals it.

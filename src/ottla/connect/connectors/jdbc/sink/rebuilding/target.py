@@ -67,7 +67,7 @@ class TableTarget:
         lost = [] if table is None else additions(self._database, table)
         return f"replacing it would drop {', '.join(lost)}: remove that, {_RENAME}" if lost else None
 
-    def old_keys(self) -> Generator[Iterable[str], None, None]:
+    def old_keys(self) -> Generator[Iterable[str]]:
         table = self._old_table()
         if table is None or not key_columns(table):
             return

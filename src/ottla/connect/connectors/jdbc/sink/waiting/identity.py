@@ -33,7 +33,7 @@ def comparable(column: Column, value: Any) -> str:
             return str(moment.astimezone(UTC).replace(tzinfo=None) if moment.tzinfo else moment)
         if column.family == "time":
             return _FRACTION.sub(lambda found: found[0].rstrip("0").removesuffix("."), str(value))
-    except (ValueError, TypeError):
+    except ValueError, TypeError:
         pass  # Such as infinity, which has one notation.
     return str(value).rstrip(" ") if column.type in ("bpchar", "char") else str(value)
 
