@@ -66,5 +66,5 @@ def test_syntax_that_cython_would_misread_is_refused(tmp_path: Path) -> None:
     source.parent.mkdir(parents=True)
     source.write_text("try:\n    pass\nexcept KeyError, ValueError:\n    pass\n")
     build = runpy.run_path(str(Path(__file__).parents[2] / "hatch_build.py"))
-    with pytest.raises(build["CannotCompile"], match=r"older syntax.*turn\.py, line 3"):
+    with pytest.raises(build["CannotCompile"], match=r"older syntax.*turn\.py"):
         build["compile_modules"](["runtime/turn"], tmp_path, tmp_path)

@@ -7,6 +7,7 @@ a child process gets only bytes, and an outage of the registry spends no attempt
 import asyncio
 import inspect
 import traceback
+from annotationlib import Format
 from collections.abc import Callable, Mapping
 from functools import partial
 from typing import Any, get_args, get_origin, get_type_hints
@@ -134,7 +135,7 @@ def _annotation(function: Callable[..., Any]) -> Any:
     underlying = _underlying(function)
     if inspect.isclass(function) or inspect.isgeneratorfunction(underlying) or inspect.isasyncgenfunction(underlying):
         raise TypeError("calling a class or a generator does not run the job")
-    signature = inspect.signature(function)
+    signature = inspect.signature(function, annotation_format=Format.FORWARDREF)
     try:
         [name] = signature.bind(None).arguments
     except TypeError:

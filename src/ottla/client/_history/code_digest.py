@@ -9,6 +9,7 @@ one replay.
 import dataclasses
 import re
 import sys
+from annotationlib import Format, get_annotations
 from collections import deque
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
@@ -117,7 +118,9 @@ def _describe_object(value: Any) -> tuple[str, list[Any]]:
         return value.name, [kind, value.value]
     if isinstance(value, ModuleType):
         return value.__name__, []
-    if kind.__module__ in _VALUE_MODULES or isinstance(value, ForwardRef):
+    if isinstance(value, ForwardRef):
+        return value.__forward_arg__, []
+    if kind.__module__ in _VALUE_MODULES:
         return _plain_repr(value), []
     if isinstance(value, Struct):
         return "object", [kind, *(getattr(value, name, None) for name in value.__struct_fields__)]
@@ -180,7 +183,9 @@ def _class_parts(kind: Any) -> Iterator[Any]:
     try:
         yield get_type_hints(kind, include_extras=True)
     except Exception:
-        yield [getattr(base, "__annotations__", None) for base in kind.__mro__ if not _is_library(base.__module__)]
+        yield [
+            get_annotations(base, format=Format.FORWARDREF) for base in kind.__mro__ if not _is_library(base.__module__)
+        ]
     yield upgrades_of(kind)
     if is_model(kind):
         for name, field in kind.model_fields.items():

@@ -1,6 +1,7 @@
 """What streams, tables and their grouped forms have in common: a node of a topology, and the serdes of its records."""
 
 import reprlib
+from annotationlib import Format
 from collections import Counter
 from collections.abc import Callable, Mapping
 from dataclasses import is_dataclass
@@ -108,7 +109,7 @@ def synchronous[V](function: V, *parameters: str) -> V:
     if iscoroutinefunction(function):
         raise TopologyError(f"{name} is asynchronous: only map_async and sink await their function")
     if isfunction(function):  # The signatures of other callables may be missing or inexact.
-        declared = signature(function, follow_wrapped=False)
+        declared = signature(function, follow_wrapped=False, annotation_format=Format.FORWARDREF)
         try:
             declared.bind(*parameters)
         except TypeError:

@@ -186,7 +186,6 @@ async def test_a_job_is_not_rejected_for_want_of_a_registry(monkeypatch: pytest.
 
 
 MODULE = """
-from __future__ import annotations
 import dataclasses, functools
 
 @dataclasses.dataclass
@@ -215,9 +214,9 @@ def generator(job): yield
 """
 
 
-@pytest.fixture
-def module(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
-    (tmp_path / "work_jobs.py").write_text(MODULE)
+@pytest.fixture(params=["", "from __future__ import annotations"], ids=["deferred", "strings"])
+def module(request: pytest.FixtureRequest, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[None]:
+    (tmp_path / "work_jobs.py").write_text(request.param + MODULE)
     (tmp_path / "work_broken.py").write_text("raise ConnectionError('no database')")
     monkeypatch.chdir(tmp_path)
     monkeypatch.setattr(sys, "path", list(sys.path))

@@ -47,6 +47,14 @@ class Band(typing.NamedTuple):
 
 RATES["more"] = (Table(usd=22), Cents(23), Band(0), collections.deque([24]))
 
+class Fees:
+    ledger: OnlyForTypeCheckers
+
+    def flat(self):
+        return 26
+
+RATES["fees"] = Fees
+
 class Tier(enum.Enum):
     GOLD = "gold"
 
@@ -129,6 +137,7 @@ CHANGES = [
     ("Cents(23)", "Cents(4)"),
     ("[24]", "[4]"),
     ("return 25", "return 4"),
+    ("return 26", "return 4"),
 ]
 
 

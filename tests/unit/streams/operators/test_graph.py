@@ -174,6 +174,17 @@ def test_a_function_that_no_record_could_call_is_rejected(build: Callable[[Any],
         build(App("shop", "127.0.0.1:1", on_error="skip").stream("in"))
 
 
+def test_annotations_may_name_types_that_exist_only_for_type_checkers() -> None:
+    program: dict[str, Any] = {}
+    # Without this module's `from __future__ import annotations`.
+    exec(compile("def twice(text: Text) -> Text: return text * 2", "app.py", "exec", dont_inherit=True), program)
+    app = App("shop", "127.0.0.1:1")
+    app.stream("in", value=str).map(program["twice"], value=str).to("out")
+    driver = TestDriver(app)
+    driver.send("in", "a")
+    assert driver.read("out", value=str) == [(None, "aa")]
+
+
 def test_a_decorator_may_supply_arguments() -> None:
     def repeat(text: str, times: int) -> str:
         return text * times
