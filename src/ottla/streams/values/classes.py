@@ -192,11 +192,12 @@ def _may_be_named(kind: type) -> bool:
     return has_fields(kind) or issubclass(kind, Enum) or is_named_tuple(kind) or is_secret(kind)
 
 
-def _all_classes() -> set[type]:
-    found: set[type] = set()
+def _all_classes() -> list[type]:
+    found: dict[int, type] = {}  # By identity: a metaclass may refuse to hash its classes, or warn of a comparison.
     pending: list[type] = [object]
     while pending:
-        subclasses: set[type] = set(type.__subclasses__(pending.pop())) - found
-        found |= subclasses
-        pending += subclasses
-    return found
+        kind = pending.pop()
+        if id(kind) not in found:
+            found[id(kind)] = kind
+            pending += type.__subclasses__(kind)
+    return list(found.values())
