@@ -25,7 +25,7 @@ class FlushPolicy(StrEnum):
     NEVER = "never"
 
 
-# In Python 3.11 reading a member from its enum costs as much as a call, and these rules run for every append.
+# Reading a member from its enum costs as much as a call, and these rules run for every append.
 _AUTO: Final = FlushPolicy.AUTO
 _ALWAYS: Final = FlushPolicy.ALWAYS
 

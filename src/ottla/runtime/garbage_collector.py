@@ -1,7 +1,7 @@
 """Settings of how a process frees memory: Python's garbage collector, and the C library's allocator.
 
 Waiting requests hold thousands of objects, and none of them is in a reference cycle. With Python's defaults the
-collector scans the youngest generation after every 700 allocations, and the broker's whole state in each full
+collector scans the youngest generation after every 2,000 allocations, and the broker's whole state in each full
 collection. That took a quarter of the time of a thousand offset commits.
 """
 
@@ -15,8 +15,6 @@ THRESHOLDS: Final = (50_000, 20, 50)
 YOUNG_SECONDS: Final = 10.0
 YOUNG_PER_FULL: Final = 30
 """A full collection pauses a worker for about a tenth of a second."""
-IMMORTAL_OBJECTS_MAX: Final = 1000
-"""Python 3.12 counts a few hundred of its own objects as frozen. A program that freezes has many thousands."""
 MMAP_THRESHOLD_BYTES: Final = 16 * 1024 * 1024
 
 
@@ -82,7 +80,7 @@ def loading() -> Iterator[None]:
     with paused():
         yield
         # If the program has frozen objects, ``unfreeze`` would release them too.
-        if gc.get_freeze_count() <= IMMORTAL_OBJECTS_MAX:
+        if not gc.get_freeze_count():
             gc.freeze()
             gc.unfreeze()
 

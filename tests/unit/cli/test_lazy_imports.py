@@ -9,7 +9,7 @@ import pytest
 from ottla.cli.main import COMMANDS
 from ottla.testing import KafkaBroker
 
-HELP_MODULES = 205 if sys.version_info < (3, 12) else 220  # Later standard libraries have more parts.
+HELP_MODULES = 220
 LISTING_MODULES = 260
 PROGRAM = """
 import sys

@@ -5,7 +5,6 @@ from __future__ import annotations
 
 import json
 import re
-import sys
 from pathlib import Path
 
 import pytest
@@ -82,11 +81,7 @@ def test_a_schema_as_people_save_it(text: str) -> None:
     assert parse_avro(text).kind == "string"
 
 
-TRAILING_COMMA = (
-    "Illegal trailing comma before end of object"
-    if sys.version_info >= (3, 13)
-    else "Expecting property name enclosed in double quotes"
-)
+TRAILING_COMMA = "Illegal trailing comma before end of object"
 
 
 @pytest.mark.parametrize(

@@ -12,10 +12,8 @@ from ottla.runtime import garbage_collector
 
 TOLD = """
 import gc
-gc.collect()
-immortal = gc.get_freeze_count()  # Python 3.12 counts its immortal objects as frozen
 {}
-print(gc.get_threshold(), gc.get_freeze_count() > immortal)
+print(gc.get_threshold(), gc.get_freeze_count() > 0)
 """
 
 

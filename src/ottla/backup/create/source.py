@@ -196,8 +196,6 @@ def is_denied(error: KafkaError) -> bool:
 
 async def all_of[T](calls: Iterable[Coroutine[Any, Any, T]]) -> list[T]:
     """Run the calls concurrently. The first error cancels the others, and is raised as it is."""
-    # No TaskGroup: after an error, that of Python 3.11 leaves the caller marked as cancelled. A surrounding
-    # ``asyncio.timeout`` then ends with CancelledError instead of TimeoutError.
     supervisor = Supervisor(log_failure=False)
     tasks: list[asyncio.Task[T]] = [supervisor.spawn(call, "backup request") for call in calls]
     try:

@@ -11,5 +11,5 @@ class Isolation(Enum):
     LAST_STABLE = "last_stable"
 
 
-# In Python 3.11 reading a member from its enum costs as much as a call, and a fetch does it for each partition.
+# Reading a member from its enum costs as much as a call, and a fetch does it for each partition.
 LOG_END, HIGH_WATERMARK, LAST_STABLE = Isolation.LOG_END, Isolation.HIGH_WATERMARK, Isolation.LAST_STABLE

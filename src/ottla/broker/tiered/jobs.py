@@ -52,7 +52,6 @@ class Jobs:
                 self._tasks[job.kind] = self._parts.supervisor.spawn(self._repeat(job), name=name)
 
     def stop(self) -> None:
-        # The flag is needed too: on Python 3.11, ``asyncio.wait_for`` can swallow a cancellation.
         self._is_stopped = True
         for task in self._tasks.values():
             task.cancel()

@@ -3,8 +3,7 @@
 The rules are RFC 4180's. A cell is quoted if it begins with the quote, and may then have delimiters, line ends and
 doubled quotes. In any other cell a quote is text.
 
-Python's ``csv`` is not used: before 3.13 it cannot tell an empty cell from ``""``, and its limit on the size of a cell
-applies to the whole process.
+Python's ``csv`` is not used: its limit on the size of a cell applies to the whole process.
 """
 
 import re

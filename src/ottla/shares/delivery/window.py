@@ -15,7 +15,7 @@ from msgspec.structs import replace
 
 from ottla.shares.state import DeliveryState, ShareState, StateBatch
 
-# In Python 3.11 reading a member from its enum costs as much as a call.
+# Reading a member from its enum costs as much as a call.
 AVAILABLE: Final = DeliveryState.AVAILABLE
 ACQUIRED: Final = DeliveryState.ACQUIRED
 ACKNOWLEDGED: Final = DeliveryState.ACKNOWLEDGED

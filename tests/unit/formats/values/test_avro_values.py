@@ -5,7 +5,6 @@ formats/avro_text."""
 import asyncio
 import json
 import re
-import sys
 from dataclasses import dataclass
 from decimal import Decimal
 from typing import Any
@@ -76,8 +75,8 @@ def test_a_union_of_referenced_records_is_written_and_read(registry: Any) -> Non
     assert SchemaDeserializer(registry)(data) == {"sum": {"cents": 3}}
 
 
-# The shorter chain fails in a later stage. Since Python 3.12, comprehensions take no stack frame.
-@pytest.mark.parametrize("links", [400 if sys.version_info >= (3, 12) else 240, 900])
+# The shorter chain fails in a later stage.
+@pytest.mark.parametrize("links", [400, 900])
 def test_a_chain_of_references_that_is_too_deep_is_rejected(links: int) -> None:
     chain = [record(f"T{link}", next=["null", f"T{link - 1}" if link else "int"]) for link in range(links)]
     with pytest.raises(ValueError, match="nested too deeply"):
