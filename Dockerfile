@@ -1,7 +1,7 @@
 # One broker with its services. docs/operate/containers.md shows how to run it.
 
-# The full image has the C compiler for the record scanner.
-FROM python:3.13-bookworm AS build
+# The full image has the C compiler for the record scanner. The `rules` extra has no wheel for Python 3.15.
+FROM python:3.14-bookworm AS build
 WORKDIR /source
 COPY pyproject.toml hatch_build.py README.md LICENSE ./
 COPY src src
@@ -10,7 +10,7 @@ RUN extras=$(python -c 'import tomllib; project = tomllib.load(open("pyproject.t
 print(*project["optional-dependencies"].keys() - {"dev", "docs", "interop", "test"}, sep=",")') \
     && python -m venv /opt/ottla && /opt/ottla/bin/pip install --no-cache-dir ".[$extras]"
 
-FROM python:3.13-slim-bookworm
+FROM python:3.14-slim-bookworm
 # Many compose files check a broker with `nc -z`.
 RUN apt-get update && apt-get install --yes --no-install-recommends netcat-openbsd && rm -rf /var/lib/apt/lists/*
 COPY --from=build /opt/ottla /opt/ottla

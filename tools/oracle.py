@@ -87,7 +87,7 @@ def require_java() -> str:
     """Return the `java` executable. Raises `OracleMissing`."""
     java = shutil.which("java")
     if java is None:
-        raise OracleMissing("no `java` on PATH (Java 17 or newer runs Apache Kafka)")
+        raise OracleMissing("no `java` on PATH (the tests run Apache Kafka on Java 25)")
     return java
 
 
@@ -141,11 +141,11 @@ def compiled(*sources: Path, against: str | None = None) -> str:
     if not classes.is_dir():
         javac = shutil.which("javac")
         if javac is None:
-            raise OracleMissing("no `javac` on PATH (a JDK 17 or newer compiles the Java programs of the tests)")
+            raise OracleMissing("no `javac` on PATH (a JDK 25 or newer compiles the Java programs of the tests)")
         classes.parent.mkdir(parents=True, exist_ok=True)
         with tempfile.TemporaryDirectory(dir=classes.parent) as scratch:
             target = Path(scratch) / "classes"
-            command = [javac, "-J-XX:TieredStopAtLevel=1", "-proc:none", "--release", "17", "-cp", jars]
+            command = [javac, "-J-XX:TieredStopAtLevel=1", "-proc:none", "--release", "25", "-cp", jars]
             done = subprocess.run([*command, "-d", target, *sources], capture_output=True, text=True, check=False)
             if done.returncode != 0:
                 raise ValueError(f"the Java sources do not compile:\n{done.stderr}")

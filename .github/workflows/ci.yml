@@ -33,7 +33,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        python: ["3.11", "3.12", "3.13", "3.14", "3.15"]
+        python: ["3.14", "3.15"]
     steps:
       - uses: actions/checkout@v5
         with:
@@ -52,7 +52,7 @@ jobs:
     timeout-minutes: 120
     # The tests expect Debian 12's PostgreSQL, MariaDB and Chromium. An init process reaps the servers that they kill.
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       options: --init --shm-size 2g
     steps:
       - uses: actions/checkout@v5
@@ -83,7 +83,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 355
     container:
-      image: python:3.11-bookworm
+      image: python:3.14-bookworm
       # buildah mounts file systems, and the containers get a network namespace.
       options: --init --shm-size 2g ${{ matrix.part == 'image' && '--privileged' || '' }}
     strategy:
@@ -121,6 +121,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: python3 tools/published_docs.py package "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"
       # Configured in pyproject.toml.
       - uses: pypa/cibuildwheel@v4.4.0
@@ -140,7 +143,7 @@ jobs:
           persist-credentials: false
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: python3 tools/published_docs.py package "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"
       - run: pipx run build
         env:

@@ -29,6 +29,9 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version-file: .python-version
       - run: python3 tools/release_tag.py "$GITHUB_REF_NAME"
       # A registry accepts only lower case.
       - id: names
@@ -71,7 +74,7 @@ jobs:
           if-no-files-found: error
       - uses: actions/setup-python@v6
         with:
-          python-version: "3.11"
+          python-version-file: .python-version
       - run: python3 tools/published_docs.py site "$GITHUB_SERVER_URL/$GITHUB_REPOSITORY" "$GITHUB_SHA"
       - run: pip install '.[docs]' && mkdocs build
         env:

@@ -1,8 +1,8 @@
 """The image of the Dockerfile, built and run by buildah without a container engine or a registry. It needs root.
 
 The base images are stand-ins under the names that the Dockerfile uses: Debian's packages of the same release, with
-Debian's Python. They take their packages from where the host's apt and pip do. A container is a chroot with the image's
-user and variables, and the containers share a network namespace that has only a loopback interface.
+conda-forge's Python. They take their packages from where the host's apt and pip do. A container is a chroot with the
+image's user and variables, and the containers share a network namespace that has only a loopback interface.
 """
 
 from __future__ import annotations
@@ -23,15 +23,15 @@ from harness.processes import end, first_line, spawn, wait_until
 
 NAME = "ottla"
 CERTIFICATES = "/etc/ssl/certs/ca-certificates.crt"
-RUN_TIME_PACKAGES = "python3,python-is-python3,ca-certificates"
-BUILD_PACKAGES = "python3-venv python3-dev gcc libc6-dev"
+RUN_TIME_PACKAGES = "ca-certificates"
+BUILD_PACKAGES = "gcc libc6-dev"
 
 
 class Image:
     """An image in a storage of its own below `directory`."""
 
     def __init__(self, directory: Path, stack: ExitStack) -> None:
-        for tool in ("buildah", "debootstrap", "ip", "nsenter"):
+        for tool in ("buildah", "debootstrap", "micromamba", "ip", "nsenter"):
             assert shutil.which(tool), f"{tool} is missing: run `tools/servers install DIRECTORY containers`"
         self.directory = directory
         storage = ("--root", directory / "storage", "--runroot", directory / "run", "--storage-driver", "vfs")
@@ -55,8 +55,11 @@ class Image:
     def _make_bases(self, full: str, slim: str) -> None:
         base = self.call("from", "scratch")
         root = Path(self.call("mount", base))
-        release = slim.rpartition("-")[2]
+        version, _, release = slim.removeprefix("python:").split("-")
         _output(["debootstrap", "--variant=minbase", f"--include={RUN_TIME_PACKAGES}", release, str(root), _mirror()])
+        shutil.rmtree(root / "usr/local")
+        prefix = ["--prefix", str(root / "usr/local"), "--relocate-prefix", "/usr/local", "--always-copy"]
+        _output(["micromamba", "create", "-y", "-q", *prefix, "-c", "conda-forge", f"python={version}"])
         _output(["cp", CERTIFICATES, f"{root}{CERTIFICATES}"])
         (root / "etc/apt/apt.conf.d/host").write_text(_output(["apt-config", "dump", "Acquire"]) + "\n")
         self.call("config", "--env", "PATH=/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", base)

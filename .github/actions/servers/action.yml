@@ -7,11 +7,17 @@ runs:
     - shell: bash
       run: |
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
-        apt-get update
-        apt-get install -y --no-install-recommends openjdk-17-jdk-headless maven
+        curl -fsSL "https://repo.maven.apache.org/maven2/org/apache/maven/apache-maven/$MAVEN/apache-maven-$MAVEN-bin.tar.gz" | tar -xz -C /opt
+        echo "/opt/apache-maven-$MAVEN/bin" >>"$GITHUB_PATH"
+      env:
+        MAVEN: 3.10.3
+    - uses: actions/setup-java@v5
+      with:
+        distribution: temurin
+        java-version: "25"
     - uses: actions/setup-node@v5
       with:
-        node-version: "22"
+        node-version: "26"
     - uses: mamba-org/setup-micromamba@v2
       with:
         micromamba-binary-path: /usr/local/bin/micromamba
