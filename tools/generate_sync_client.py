@@ -75,7 +75,7 @@ def generate(name: str, module: str) -> str:
     doc = ast.get_docstring(source, clean=True) or ""
     doc = doc.replace("an ``async for``", "a ``for``").replace("async with", "with").replace("async for", "for")
     bases = f"({', '.join(map(ast.unparse, source.bases))})" if source.bases else ""
-    head = f'class {name}{bases}:\n    """{_indented(doc).strip()}\n    """\n\n'
+    head = f'class {name}{_type_parameters(source)}{bases}:\n    """{_indented(doc).strip()}\n    """\n\n'
     whole = head + _indent(text) + "\n"
     return _header(name, module) + _imports(whole, tree, module) + "\n\n" + whole
 
@@ -137,7 +137,7 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
         returns = returns.replace("AsyncIterator", "Iterator", 1)
         line = f"self._portal.iterate({call})"
     elif returns.startswith("AsyncGenerator"):
-        returns = returns.replace("AsyncGenerator", "Generator", 1).removesuffix("]") + ", None]"
+        returns = returns.replace("AsyncGenerator", "Generator", 1)
         line = f"self._portal.iterate({call})"
     elif name == "close":
         closing = f"self._portal.finish({call})"
@@ -145,7 +145,11 @@ def _method(owner: str, node: ast.FunctionDef | ast.AsyncFunctionDef) -> str:
     else:
         line = f"self._portal.run({call})"
     line = line if returns == "None" else f"return {line}"
-    return f"def {name}({_parameters(node)}) -> {returns}:\n" + _indent(documentation + line)
+    return f"def {name}{_type_parameters(node)}({_parameters(node)}) -> {returns}:\n" + _indent(documentation + line)
+
+
+def _type_parameters(node: ast.ClassDef | ast.FunctionDef | ast.AsyncFunctionDef) -> str:
+    return f"[{', '.join(map(ast.unparse, node.type_params))}]" if node.type_params else ""
 
 
 def _exit(owner: str, node: ast.AsyncFunctionDef | ast.FunctionDef) -> str:
@@ -266,16 +270,19 @@ def _places(used: set[str], source: ast.Module, module: str) -> dict[str, set[st
 def _defined(node: ast.stmt) -> list[str]:
     if isinstance(node, ast.ClassDef | ast.FunctionDef):
         return [node.name]
+    if isinstance(node, ast.TypeAlias):
+        return [node.name.id]
     targets = node.targets if isinstance(node, ast.Assign) else [node.target] if isinstance(node, ast.AnnAssign) else []
     return [target.id for target in targets if isinstance(target, ast.Name)]
 
 
 def _at_definition(text: str) -> set[str]:
-    """Return the names in base classes and default values, which are evaluated when the class is created."""
+    """Return the names in type parameters, base classes and default values, which are evaluated at run time."""
     found: set[str] = set()
     for node in ast.walk(ast.parse(text)):
         if isinstance(node, ast.ClassDef):
-            found |= {part.id for base in node.bases for part in ast.walk(base) if isinstance(part, ast.Name)}
+            heads = (*node.type_params, *node.bases)
+            found |= {part.id for head in heads for part in ast.walk(head) if isinstance(part, ast.Name)}
         if isinstance(node, ast.FunctionDef):
             for default in (*node.args.defaults, *node.args.kw_defaults):
                 if default is not None:

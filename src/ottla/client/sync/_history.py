@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from ottla.client._history.event_store import EventStore as AsynchronousEventStore
 from ottla.client.sync._portal import Portal, given
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping, Sequence
     from ssl import SSLContext
     from types import TracebackType, UnionType
-    from typing import Any, Self
+    from typing import Self
 
     from ottla.client._admin.erasure import Erasure
     from ottla.client._cluster.cluster import RecoveryStrategy
