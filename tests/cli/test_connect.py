@@ -94,7 +94,7 @@ def test_a_dry_run_prints_records_and_a_run_resumes(ottla: Ottla, tmp_path: Path
 @pytest.mark.parametrize(
     ("text", "message"),
     [
-        ('{"name": "a",}', b"is not valid JSON: Expecting property name enclosed in double quotes: line 1"),
+        ('{"name": "a",}', b"is not valid JSON: Illegal trailing comma before end of object: line 1"),
         ("name=a", b"it has no connector.class"),
         ("connector.class=FileStreamSource\nfile=f\ntopik=t", b"topik: unknown setting; did you mean topic?"),
     ],

@@ -55,7 +55,7 @@ from ottla.runtime import garbage_collector
 with garbage_collector.loading():
     loaded = []
 assert any(found is loaded for found in gc.get_objects(generation=2))
-assert gc.get_freeze_count() <= immortal
+assert gc.get_freeze_count() == 0
 gc.freeze()
 with garbage_collector.loading():
     pass
