@@ -12,7 +12,7 @@ a leading U+0000, which does not change their number.
 import re
 from base64 import b64decode
 from collections.abc import Callable, Mapping
-from datetime import UTC, date, datetime, time
+from datetime import UTC, date, datetime
 from typing import Any, Final
 
 from ottla.formats.avro_schema import MISSING, AvroError, AvroSchema
@@ -24,6 +24,7 @@ from ottla.formats.values.avro_numbers import (
     is_number,
 )
 from ottla.formats.values.avro_unions import branch_name, only_match
+from ottla.model.iso_time import parse_iso_time
 
 SPELLED_NUMBER: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 
@@ -188,8 +189,8 @@ _NOT_FINITE: Final = ("NaN", "Infinity", "-Infinity")
 _TYPES: Final[Mapping[str, type]] = {"null": type(None), "boolean": bool, "string": str}
 _TIMES: Final[Mapping[str, Callable[[str], Any]]] = {
     "date": date.fromisoformat,
-    "time-millis": time.fromisoformat,
-    "time-micros": time.fromisoformat,
+    "time-millis": parse_iso_time,
+    "time-micros": parse_iso_time,
     "timestamp-millis": _instant,
     "timestamp-micros": _instant,
     "timestamp-nanos": _instant,

@@ -4,6 +4,8 @@ import re
 from datetime import date, datetime, time
 from typing import Final
 
+from ottla.model.iso_time import parse_iso_time
+
 _MONTHS: Final = (
     "january", "february", "march", "april", "may", "june",
     "july", "august", "september", "october", "november", "december",
@@ -80,7 +82,7 @@ def read_time(text: str) -> time:
     elif not re.fullmatch(r"\d{6}(?:Z|[+-]\d+)?", text):  # The basic format of ISO 8601.
         text = ""
     try:
-        return time.fromisoformat(text)
+        return parse_iso_time(text)
     except ValueError:
         raise ValueError("does not have a valid time, such as 15:04:05 or 15:04:05+01:00") from None
 

@@ -14,6 +14,7 @@ from ottla.formats.java.numbers import double_text, shortest_float32
 from ottla.formats.types.model import INTEGER_BITS, DataType, array_of, map_of
 from ottla.formats.types.temporal import FROM_INTEGER, epoch_milliseconds, timestamp_of
 from ottla.formats.values.json_numbers import decode_json
+from ottla.model.iso_time import parse_iso_time
 
 _STRING: Final = DataType("string")
 _TYPED: Final = re.compile(r"[-0-9\[{]|true$|false$")
@@ -85,7 +86,7 @@ def _parsed(text: str) -> tuple[Any, DataType | None]:
             return datetime.fromisoformat(text), DataType("timestamp")
         if temporal[1]:
             return date.fromisoformat(text), DataType("date")
-        return time.fromisoformat(text.removesuffix("Z")), DataType("time")
+        return parse_iso_time(text.removesuffix("Z")), DataType("time")
     value = decode_json(text.encode())
     schema = _common_type([value])
     return Decimal(value) if schema is not None and schema.kind == "decimal" else value, schema

@@ -24,6 +24,7 @@ from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
 from ottla.formats.types.temporal import day_milliseconds, epoch_days, epoch_milliseconds
 from ottla.formats.values.decimals import abbreviated, decimal_text, from_unscaled, to_decimal, to_unscaled
 from ottla.formats.values.json_numbers import encode_decimals
+from ottla.model.iso_time import parse_iso_time
 from ottla.sql.formats.layout import OnFraction
 from ottla.sql.plan.relation import Column
 from ottla.sql.types import BIGINT, INTEGER, UNIT_MS
@@ -314,7 +315,7 @@ def _date(value: Any) -> int:
 
 
 def _time(value: Any) -> int:
-    milliseconds = _milliseconds(time.fromisoformat(value) if _is_iso_text(value) else value)
+    milliseconds = _milliseconds(parse_iso_time(value) if _is_iso_text(value) else value)
     if not 0 <= milliseconds < UNIT_MS["DAY"]:
         raise _mismatch(milliseconds, "a number of milliseconds within a day")
     return milliseconds

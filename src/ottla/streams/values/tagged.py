@@ -23,6 +23,7 @@ from zoneinfo import ZoneInfo
 import msgspec
 
 from ottla.formats.values.json_numbers import ExactFloat
+from ottla.model.iso_time import parse_iso_time
 from ottla.streams.values import classes
 
 PREFIX: Final = b"py1:"
@@ -211,7 +212,7 @@ _UNPACKERS: Final[dict[str, Callable[..., Any]]] = {
     "bytearray": lambda text: bytearray(b64decode(text)),
     "datetime": _unpack_datetime,
     "date": date.fromisoformat,
-    "time": time.fromisoformat,
+    "time": parse_iso_time,
     "timedelta": timedelta,
     "unset": lambda: msgspec.UNSET,
     "wrapped": _unpack_wrapped,

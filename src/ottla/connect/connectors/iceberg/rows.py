@@ -27,6 +27,7 @@ from ottla.formats.types.debezium import logical_type, with_finite_bounds
 from ottla.formats.types.model import DataType
 from ottla.formats.types.temporal import timestamp_of
 from ottla.formats.values.decimals import abbreviated, decimal_text, to_unscaled
+from ottla.model.iso_time import parse_iso_time
 
 _AS_JSON: Final = arrow_writer(DataType("any"))
 _INT64_DIGITS: Final = 19
@@ -204,5 +205,5 @@ _COERCIONS: Final[dict[type, Convert]] = {
     types.DoubleType: _double,
     types.StringType: _text,
     types.DateType: _parsing(date.fromisoformat),
-    types.TimeType: _parsing(time.fromisoformat),
+    types.TimeType: _parsing(parse_iso_time),
 }

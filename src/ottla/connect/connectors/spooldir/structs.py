@@ -20,6 +20,7 @@ from ottla.formats.java.datetimes.zones import zone_of
 from ottla.formats.types.model import INTEGER_BITS, DataType, Field, Kind, struct_of
 from ottla.formats.types.temporal import timestamp_of
 from ottla.formats.values.decimals import abbreviated, from_unscaled, to_unscaled
+from ottla.model.iso_time import parse_iso_time
 from ottla.settings.definition import Values
 
 Cells = Sequence[str | None]
@@ -131,7 +132,7 @@ def _logical(value: Any, data_type: DataType) -> Any:
     if kind == "timestamp":
         return timestamp_of(value) if type(value) is int else datetime.fromisoformat(value).astimezone(UTC)
     if kind in ("date", "time"):
-        return (date if kind == "date" else time).fromisoformat(value)
+        return date.fromisoformat(value) if kind == "date" else parse_iso_time(value)
     limit = 1 << (INTEGER_BITS[kind] - 1) if kind in INTEGER_BITS else _FLOAT_MAX.get(kind, math.inf)
     if not isinstance(value, str) and not -limit <= value < limit:
         raise ValueError(f"{abbreviated(value)} is out of range for {kind.upper()}")

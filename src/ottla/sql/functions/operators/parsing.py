@@ -4,13 +4,14 @@ import math
 import re
 from base64 import b64decode
 from collections.abc import Callable, Mapping
-from datetime import datetime, time
+from datetime import datetime
 from decimal import Decimal
 from functools import partial
 from typing import Any, Final
 
 from ottla.formats.types.model import Kind
 from ottla.formats.types.temporal import epoch_milliseconds
+from ottla.model.iso_time import parse_iso_time
 from ottla.sql.functions.operators.arithmetic import narrow
 from ottla.sql.types import UNIT_MS
 
@@ -98,7 +99,7 @@ def parse_date(text: str) -> int:
 
 def parse_time(text: str) -> int:
     try:
-        clock = time.fromisoformat(text.strip())
+        clock = parse_iso_time(text.strip())
     except ValueError:
         clock = None
     if clock is None or clock.tzinfo is not None or ":" not in text:

@@ -20,6 +20,7 @@ from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import Kind
 from ottla.formats.types.temporal import EPOCH, timestamp_of
 from ottla.formats.values.decimals import is_exact_double, to_decimal
+from ottla.model.iso_time import parse_iso_time
 
 INTEGER_DIGITS_MAX: Final = 18
 """Numbers with more digits do not fit into 64 bits."""
@@ -242,9 +243,7 @@ def _date(value: Any) -> date:
 
 
 def _time(text: str) -> time:
-    if text.startswith("24"):  # Python 3.14 would take it for midnight.
-        raise ValueError(f"{text!r} is not a time before 24:00")
-    return _parsed(time.fromisoformat, text, "a time of day")
+    return _parsed(parse_iso_time, text, "a time before 24:00")
 
 
 def _parsed[T](parse: Callable[[str], T], text: str, expected: str) -> T:
