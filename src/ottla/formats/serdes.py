@@ -12,7 +12,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from functools import partial
 from numbers import Number
-from types import NoneType
+from types import NoneType, UnionType
 from typing import Any, Final, get_args, get_origin
 from uuid import UUID
 
@@ -55,7 +55,7 @@ def serde_of(kind: Any) -> Serde:
         return kind
     if kind in _JAVA:
         return _JAVA[kind]
-    name = getattr(kind, "__name__", str(kind))
+    name = str(kind) if isinstance(kind, UnionType) else getattr(kind, "__name__", str(kind))
     kind = Any if kind is None else kind
     members = [member for member in members_of(kind) if member is not NoneType]
     if any(map(upgrades_of, members)):
