@@ -10,9 +10,7 @@ from msgspec import Struct, defstruct, field
 generated = runpy.run_path(str(Path(__file__).resolve().parents[2] / "tools/generate_console_types.py"))["generated"]
 
 
-class Batch[Item](
-    Struct,
-):
+class Batch[Item](Struct):
     items: list[Item]
 
 

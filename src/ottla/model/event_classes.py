@@ -13,6 +13,7 @@ from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin
 import msgspec
 from msgspec import Struct
 
+from ottla.model.aliases import unaliased
 from ottla.model.models import is_model, json_decoder_of, json_encode
 
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
@@ -158,7 +159,7 @@ def is_event_class(kind: Any) -> bool:
 
 def members_of(events: Any) -> list[Any]:
     """Return the types of a union, or any other type alone."""
-    events = getattr(events, "__value__", events)  # An alias from a `type` statement.
+    events = unaliased(events)
     if get_origin(events) is Annotated and len(members := members_of(get_args(events)[0])) > 1:
         return members  # A discriminated union of pydantic's.
     if get_origin(events) in (Union, UnionType):

@@ -24,6 +24,7 @@ from ottla.client import ConsumerRecord, ShareRecord
 from ottla.client._internal import DependencyError, NotAJob
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
 from ottla.formats.registry_client import RegistryClientError
+from ottla.model.aliases import unaliased
 from ottla.wire.conditions import is_erasure
 
 
@@ -42,6 +43,7 @@ class Handler:
     def __init__(self, function: Callable[[Any], Any], annotation: Any, schemas: SchemaCache | None) -> None:
         self._function = function
         self.is_async = inspect.iscoroutinefunction(_underlying(function))
+        annotation = unaliased(annotation)
         self._takes_record = (get_origin(annotation) or annotation) in (ShareRecord, ConsumerRecord)
         key_kind: Any = bytes
         value_kind = annotation

@@ -183,9 +183,9 @@ def _class_parts(kind: Any) -> Iterator[Any]:
     try:
         yield get_type_hints(kind, include_extras=True)
     except Exception:
-        yield [
-            get_annotations(base, format=Format.FORWARDREF) for base in kind.__mro__ if not _is_library(base.__module__)
-        ]
+        # The first form has the types that exist, and the second the whole text of the other annotations.
+        own = [base for base in kind.__mro__ if not _is_library(base.__module__)]
+        yield [get_annotations(base, format=form) for base in own for form in (Format.FORWARDREF, Format.STRING)]
     yield upgrades_of(kind)
     if is_model(kind):
         for name, field in kind.model_fields.items():

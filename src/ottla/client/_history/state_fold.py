@@ -17,6 +17,7 @@ from msgspec import Struct
 
 from ottla.client._errors import ConfigError
 from ottla.client._history.code_digest import code_digest
+from ottla.model.aliases import unaliased
 from ottla.model.event_classes import members_of
 from ottla.model.models import is_model, json_decoder_of, json_encode
 
@@ -33,7 +34,7 @@ class StateFold:
             raise ConfigError("state= and fold= must be passed together")
         if inspect.iscoroutinefunction(fold):
             raise ConfigError("fold: expected a plain function, not a coroutine function")
-        self._kind = state
+        self._kind = unaliased(state)
         self._fold = fold
         self._allows_none = NoneType in members_of(state)
         try:

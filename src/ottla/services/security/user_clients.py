@@ -31,9 +31,7 @@ class Startable(Protocol):
     async def stop(self) -> None: ...
 
 
-class _Session[ClientsT: Startable](
-    Struct,
-):
+class _Session[ClientsT: Startable](Struct):
     """The clients for one password or token."""
 
     user: str | None

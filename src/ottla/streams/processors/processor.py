@@ -85,9 +85,7 @@ class ProcessorContext[K, X, W](Protocol):
         ...
 
 
-class Processor[K, V, X, W](
-    ABC,
-):
+class Processor[K, V, X, W](ABC):
     """Turns records with keys ``K`` and values ``V`` into records with keys ``X`` and values ``W``.
 
     Each task has an instance of its own, which a restart or a rebalance replaces: keep durable state in stores.

@@ -151,6 +151,12 @@ def test_a_job_that_does_not_fit_is_rejected(annotation: Any, value: bytes | Non
     assert reason in str(rejected.value)
 
 
+def test_a_record_may_be_annotated_with_an_alias() -> None:
+    type Job[T] = ShareRecord[str, T]
+    type FineJob = Job[Fine]
+    assert handler(FineJob).call(record(THREE_DAYS["json"], key=b"ann")) == record(Fine(3), key="ann")
+
+
 def test_an_erasure_reaches_only_a_handler_that_allows_none() -> None:
     tombstone = record(None, key=b"ann", headers=(("ottla.erased", b"true"),))
     assert handler(Fine | None).call(tombstone) is None

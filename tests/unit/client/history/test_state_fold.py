@@ -48,7 +48,7 @@ class Band(typing.NamedTuple):
 RATES["more"] = (Table(usd=22), Cents(23), Band(0), collections.deque([24]))
 
 class Fees:
-    ledger: OnlyForTypeCheckers
+    ledger: OnlyForTypeCheckers | int
 
     def flat(self):
         return 26
@@ -138,6 +138,7 @@ CHANGES = [
     ("[24]", "[4]"),
     ("return 25", "return 4"),
     ("return 26", "return 4"),
+    ("Checkers | int", "Checkers | str"),
 ]
 
 
@@ -228,6 +229,15 @@ def test_only_a_state_that_is_read_back_exactly_is_serialized(kind: Any, state: 
 def test_unfit_folds_are_refused(options: dict[str, Any], message: str) -> None:
     with pytest.raises(ConfigError, match=message):
         EventStore("127.0.0.1:1", "t", **options)
+
+
+def test_the_state_may_be_an_alias() -> None:
+    type Many[T] = list[T]
+    type Amounts = Many[int]
+    fold = StateFold(Amounts, keep, inputs=())
+    assert fold.initial() == []
+    with pytest.raises(ValueError, match="Expected `int`"):
+        fold.deserialize(b'["a"]')
 
 
 def test_a_fold_must_return_the_state() -> None:

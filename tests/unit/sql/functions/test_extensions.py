@@ -45,8 +45,10 @@ def scaled(number: int, factor: int = FACTOR) -> int:
 def repeated(text: str | None, *more: str) -> str:
     return f"{text}{more}"
 
+type Day = date
+
 @udf
-def combined(day: date, clock: time) -> datetime:
+def combined(day: Day, clock: time) -> datetime:
     return datetime.combine(day, clock)
 
 @udf

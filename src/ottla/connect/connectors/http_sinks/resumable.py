@@ -11,9 +11,7 @@ from ottla.wire.conditions import is_erasure
 log = get_logger(__name__)
 
 
-class ResumableTask[Work](
-    SinkTask,
-):
+class ResumableTask[Work](SinkTask):
     """Turns records into a queue of work, and keeps the queue while the worker backs off."""
 
     def __init__(self, context: SinkContext) -> None:

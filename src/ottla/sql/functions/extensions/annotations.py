@@ -15,6 +15,7 @@ from msgspec.structs import replace
 from ottla.formats.types.conversion import Convert, each_item, expect, nullable, unchanged
 from ottla.formats.types.model import INTEGER_BITS, DataType
 from ottla.formats.types.temporal import FROM_INTEGER, TO_INTEGER
+from ottla.model.aliases import unaliased
 from ottla.sql import types
 from ottla.sql.errors import first_duplicate
 from ottla.sql.functions.operators.arithmetic import decimal_rounding, narrow
@@ -43,6 +44,7 @@ class Declared(Struct, frozen=True):
 
 def declared(annotation: Any) -> Declared:
     """Return the meaning of an annotation. Raises ``TypeError`` if it has no SQL type."""
+    annotation = unaliased(annotation)
     origin, arguments = get_origin(annotation), get_args(annotation)
     if origin in (Union, UnionType) and len(arguments) == 2 and NoneType in arguments:
         return replace(declared(arguments[arguments[0] is NoneType]), allows_none=True)
