@@ -24,7 +24,7 @@ from ottla.formats.values.avro_numbers import (
     is_number,
 )
 from ottla.formats.values.avro_unions import branch_name, only_match
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 
 SPELLED_NUMBER: Final = re.compile(r"[+-]?(?:[0-9]++\.?[0-9]*+|\.[0-9]++)(?:[eE][+-]?[0-9]++)?")
 

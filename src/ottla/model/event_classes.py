@@ -8,12 +8,11 @@ single class too, so that stored events stay readable when the union grows. ``Ev
 import dataclasses
 from collections.abc import Callable, Mapping
 from types import UnionType
-from typing import Annotated, Any, Final, Literal, Union, get_args, get_origin
+from typing import Annotated, Any, Final, Literal, TypeAliasType, Union, get_args, get_origin
 
 import msgspec
 from msgspec import Struct
 
-from ottla.model.aliases import unaliased
 from ottla.model.models import is_model, json_decoder_of, json_encode
 
 Upgrade = Callable[[dict[str, Any]], dict[str, Any]]
@@ -155,6 +154,18 @@ class EventClasses:
 def is_event_class(kind: Any) -> bool:
     """Return True for a dataclass, a ``msgspec.Struct`` or a pydantic model."""
     return isinstance(kind, type) and (dataclasses.is_dataclass(kind) or issubclass(kind, Struct) or is_model(kind))
+
+
+def unaliased(kind: Any) -> Any:
+    """Return the value of an alias from a `type` statement, with its type arguments in place."""
+    alias = get_origin(kind) or kind
+    if not isinstance(alias, TypeAliasType):
+        return kind
+    value = alias.__value__
+    given = dict(zip(alias.__type_params__, get_args(kind), strict=False))
+    if given and (parameters := getattr(value, "__parameters__", ())):
+        value = value[tuple(given.get(parameter, parameter) for parameter in parameters)]
+    return unaliased(value)
 
 
 def members_of(events: Any) -> list[Any]:

@@ -24,7 +24,7 @@ from ottla.client import ConsumerRecord, ShareRecord
 from ottla.client._internal import DependencyError, NotAJob
 from ottla.formats.registry.cache import SchemaCache, SchemaNeeded
 from ottla.formats.registry_client import RegistryClientError
-from ottla.model.aliases import unaliased
+from ottla.model.event_classes import unaliased
 from ottla.wire.conditions import is_erasure
 
 

@@ -17,8 +17,7 @@ from msgspec import Struct
 
 from ottla.client._errors import ConfigError
 from ottla.client._history.code_digest import code_digest
-from ottla.model.aliases import unaliased
-from ottla.model.event_classes import members_of
+from ottla.model.event_classes import members_of, unaliased
 from ottla.model.models import is_model, json_decoder_of, json_encode
 
 _IMMUTABLE: Final = (str, int, bytes, NoneType, Enum, UUID)

@@ -4,7 +4,7 @@ import re
 from datetime import date, datetime, time
 from typing import Final
 
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 
 _MONTHS: Final = (
     "january", "february", "march", "april", "may", "june",

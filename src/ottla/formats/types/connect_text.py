@@ -13,8 +13,8 @@ from typing import Any, Final
 from ottla.formats.java.numbers import double_text, shortest_float32
 from ottla.formats.types.model import INTEGER_BITS, DataType, array_of, map_of
 from ottla.formats.types.temporal import FROM_INTEGER, epoch_milliseconds, timestamp_of
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.formats.values.json_numbers import decode_json
-from ottla.model.iso_time import parse_iso_time
 
 _STRING: Final = DataType("string")
 _TYPED: Final = re.compile(r"[-0-9\[{]|true$|false$")

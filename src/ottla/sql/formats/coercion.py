@@ -23,8 +23,8 @@ from ottla.formats.types.debezium import INFINITE_TIMESTAMP
 from ottla.formats.types.model import INTEGER_BITS, DataType, Kind
 from ottla.formats.types.temporal import day_milliseconds, epoch_days, epoch_milliseconds
 from ottla.formats.values.decimals import abbreviated, decimal_text, from_unscaled, to_decimal, to_unscaled
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.formats.values.json_numbers import encode_decimals
-from ottla.model.iso_time import parse_iso_time
 from ottla.sql.formats.layout import OnFraction
 from ottla.sql.plan.relation import Column
 from ottla.sql.types import BIGINT, INTEGER, UNIT_MS

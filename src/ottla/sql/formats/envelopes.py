@@ -22,7 +22,7 @@ from ottla.formats.types.connect_json import from_envelope_schema
 from ottla.formats.types.conversion import Convert, each_item, nullable, unchanged
 from ottla.formats.types.model import DataType
 from ottla.formats.values.decimals import from_unscaled_bytes
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.sql import types
 from ottla.sql.errors import first_duplicate
 from ottla.sql.formats.coercion import Microseconds, row_coercer

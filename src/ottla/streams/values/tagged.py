@@ -22,8 +22,8 @@ from zoneinfo import ZoneInfo
 
 import msgspec
 
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.formats.values.json_numbers import ExactFloat
-from ottla.model.iso_time import parse_iso_time
 from ottla.streams.values import classes
 
 PREFIX: Final = b"py1:"

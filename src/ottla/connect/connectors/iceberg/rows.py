@@ -27,7 +27,7 @@ from ottla.formats.types.debezium import logical_type, with_finite_bounds
 from ottla.formats.types.model import DataType
 from ottla.formats.types.temporal import timestamp_of
 from ottla.formats.values.decimals import abbreviated, decimal_text, to_unscaled
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 
 _AS_JSON: Final = arrow_writer(DataType("any"))
 _INT64_DIGITS: Final = 19

@@ -20,7 +20,7 @@ from ottla.formats.java.datetimes.zones import zone_of
 from ottla.formats.types.model import INTEGER_BITS, DataType, Field, Kind, struct_of
 from ottla.formats.types.temporal import timestamp_of
 from ottla.formats.values.decimals import abbreviated, from_unscaled, to_unscaled
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.settings.definition import Values
 
 Cells = Sequence[str | None]

@@ -15,7 +15,7 @@ from msgspec.structs import replace
 from ottla.formats.types.conversion import Convert, each_item, expect, nullable, unchanged
 from ottla.formats.types.model import INTEGER_BITS, DataType
 from ottla.formats.types.temporal import FROM_INTEGER, TO_INTEGER
-from ottla.model.aliases import unaliased
+from ottla.model.event_classes import unaliased
 from ottla.sql import types
 from ottla.sql.errors import first_duplicate
 from ottla.sql.functions.operators.arithmetic import decimal_rounding, narrow

@@ -11,7 +11,7 @@ from typing import Any, Final
 
 from ottla.formats.types.model import Kind
 from ottla.formats.types.temporal import epoch_milliseconds
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.sql.functions.operators.arithmetic import narrow
 from ottla.sql.types import UNIT_MS
 

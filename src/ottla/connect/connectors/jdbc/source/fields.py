@@ -20,7 +20,7 @@ from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import Kind
 from ottla.formats.types.temporal import EPOCH, timestamp_of
 from ottla.formats.values.decimals import is_exact_double, to_decimal
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 
 INTEGER_DIGITS_MAX: Final = 18
 """Numbers with more digits do not fit into 64 bits."""

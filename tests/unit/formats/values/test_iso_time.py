@@ -6,7 +6,7 @@ from datetime import time
 import pytest
 
 from ottla.formats.csv.dates import read_time
-from ottla.model.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_iso_time
 from ottla.sql.functions.operators.parsing import parse_time
 
 
