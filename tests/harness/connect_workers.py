@@ -109,7 +109,8 @@ class ConnectWorker:
             with urllib.request.urlopen(request, timeout=60) as answer:
                 status, text = answer.status, answer.read()
         except urllib.error.HTTPError as error:
-            status, text = error.code, error.read()
+            with error:
+                status, text = error.code, error.read()
         return status, json.loads(text) if text else None
 
     def state(self, connector: str) -> str:

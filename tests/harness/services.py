@@ -52,7 +52,8 @@ class Service:
             with urlopen(request, timeout=60) as response:
                 return response.status, _read(response.read())
         except HTTPError as error:
-            return error.code, _read(error.read())
+            with error:
+                return error.code, _read(error.read())
 
 
 @contextmanager
