@@ -21,6 +21,7 @@ from urllib.request import urlopen
 import pytest
 
 from harness.processes import end, free_port, spawn, wait_until
+from harness.started import maybe_not_ready
 from oracle import cache
 
 SAMPLE = re.compile(r"(\w+)(?:\{(.*)\})? (\S+)")
@@ -70,11 +71,9 @@ class Prometheus:
             return [series for series in json.load(response)["data"]["result"] if series["value"][1] != "NaN"]
 
     def is_ready(self) -> bool:
-        try:
-            urlopen(f"{self._url}/-/ready", timeout=60).close()
-        except OSError:
-            return False
-        return True
+        with maybe_not_ready(), urlopen(f"{self._url}/-/ready", timeout=60):
+            return True
+        return False
 
 
 @contextmanager

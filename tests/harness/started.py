@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
+from urllib.error import HTTPError
 from urllib.request import Request, urlopen
 
 from harness.clusters import ottla_command
@@ -35,3 +36,14 @@ def ask(url: str, body: Any = None, *, method: str | None = None) -> Any:
     data = None if body is None else json.dumps(body).encode()
     with urlopen(Request(url, data, {"Content-Type": "application/json"}, method=method), timeout=60) as answer:
         return json.load(answer)
+
+
+@contextmanager
+def maybe_not_ready() -> Iterator[None]:
+    """Suppress a failed request of a poll. Python warns of an error's answer that nobody has closed."""
+    try:
+        yield
+    except HTTPError as error:
+        error.close()
+    except OSError:
+        pass

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator
-from contextlib import suppress
 from pathlib import Path
 from random import Random
 from typing import Any
@@ -18,7 +17,7 @@ from harness.console_api import ConsoleApi, console_api
 from harness.names import unique
 from harness.processes import end, free_port, spawn, wait_until
 from harness.services import serving
-from harness.started import ask
+from harness.started import ask, maybe_not_ready
 
 pytestmark = [pytest.mark.soak, pytest.mark.timeout(300), pytest.mark.usefixtures("apache_kafka")]
 
@@ -42,7 +41,7 @@ def worker(cluster: Cluster, tmp_path_factory: pytest.TempPathFactory) -> Iterat
 
     def is_healthy() -> bool:
         assert process.poll() is None, (home / "log").read_text()
-        with suppress(OSError):
+        with maybe_not_ready():
             return bool(ask(f"{url}/health"))
         return False
 

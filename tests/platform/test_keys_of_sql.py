@@ -20,7 +20,7 @@ pytest.importorskip("duckdb")
 from harness.clusters import ottla_command
 from harness.processes import wait_until
 from harness.sql_server import SqlClient
-from harness.started import ask, started
+from harness.started import ask, maybe_not_ready, started
 from ottla import analytics
 from ottla.client.sync import Producer
 
@@ -83,7 +83,7 @@ class Sink:
         ask(f"{self._url}/config", config | dict(settings), method="PUT")
 
     def status(self) -> str:
-        with suppress(OSError):
+        with maybe_not_ready():
             return json.dumps(ask(f"{self._url}/status")["tasks"])
         return ""
 
