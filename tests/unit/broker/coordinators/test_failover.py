@@ -176,6 +176,7 @@ def test_a_commit_that_is_not_replicated_is_no_success_and_is_gone(run):
         assert await code_of(waiting) is ErrorCode.NOT_COORDINATOR
         assert await code_of(reading) is ErrorCode.NOT_COORDINATOR
         cluster.replicating = True
+        cluster.replicate()  # The old leader truncates its log.
         assert await loaded(lambda: committed(cluster[2])) == 5
         cluster.lead(CONSUMER_OFFSETS, 1)
         assert await loaded(lambda: committed(cluster[1])) == 5
