@@ -2,7 +2,7 @@
 
 Waiting requests hold thousands of objects, and none of them is in a reference cycle. With Python's defaults the
 collector scans the youngest generation after every 2,000 allocations, and the broker's whole state in each full
-collection. That took a quarter of the time of a thousand offset commits.
+collection. With a threshold of 700, that took a quarter of the time of a thousand offset commits.
 """
 
 import gc
