@@ -16,6 +16,7 @@ from msgspec.structs import replace
 from ottla.formats.types.conversion import Convert, expect
 from ottla.formats.types.model import DataType, Default, Kind
 from ottla.formats.types.temporal import EPOCH, date_of
+from ottla.formats.values.iso_time import parse_utc_time
 
 Unit = Literal["ms", "us", "ns"]
 
@@ -146,10 +147,6 @@ def _instant(text: str) -> datetime:
     return moment.astimezone(UTC) if moment.tzinfo else moment.replace(tzinfo=UTC)
 
 
-def _utc_time(text: str) -> time:
-    return _instant(f"2000-01-01T{text}").time()
-
-
 def _decimal(value: Mapping[str, Any]) -> Decimal:
     unscaled = Decimal(int.from_bytes(expect(value["value"], bytes), signed=True)).as_tuple()
     return Decimal((unscaled.sign, unscaled.digits, -expect(value["scale"], int)))
@@ -164,13 +161,13 @@ _SEMANTIC: Final[Mapping[str | None, tuple[Kind, DataType, Convert]]] = {
     f"{TIME}MicroTimestamp": ("int64", *_timestamp("us")),
     f"{TIME}NanoTimestamp": ("int64", *_timestamp("ns")),
     f"{TIME}ZonedTimestamp": ("string", DataType("timestamp", unit="us"), _iso(_instant, "timestamp")),
-    f"{TIME}ZonedTime": ("string", DataType("time", unit="us"), _iso(_utc_time, "time")),
+    f"{TIME}ZonedTime": ("string", DataType("time", unit="us"), _iso(parse_utc_time, "time")),
     f"{TIME}IsoDate": (
         "string",
         DataType("date"),
         _iso(lambda text: date.fromisoformat(text.removesuffix("Z")), "date"),
     ),
-    f"{TIME}IsoTime": ("string", DataType("time", unit="us"), _iso(_utc_time, "time")),
+    f"{TIME}IsoTime": ("string", DataType("time", unit="us"), _iso(parse_utc_time, "time")),
     f"{TIME}IsoTimestamp": (
         "string",
         DataType("timestamp", unit="us", local=True),

@@ -1,6 +1,6 @@
 """Reads a time of day in ISO 8601."""
 
-from datetime import time
+from datetime import UTC, date, datetime, time
 
 
 def parse_iso_time(text: str) -> time:
@@ -9,3 +9,9 @@ def parse_iso_time(text: str) -> time:
     if text.removeprefix("T").startswith("24"):
         raise ValueError(f"{text!r} is not a time before 24:00")
     return clock
+
+
+def parse_utc_time(text: str) -> time:
+    """Return the time in UTC, which a text without an offset is in already. Raises as ``parse_iso_time``."""
+    clock = parse_iso_time(text)
+    return datetime.combine(date(2000, 1, 1), clock).astimezone(UTC).time() if clock.tzinfo else clock

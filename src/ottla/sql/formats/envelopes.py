@@ -7,7 +7,6 @@ type such as ``io.debezium.time.MicroTimestamp``, whether it was declared or inf
 from base64 import b64decode
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from datetime import UTC, date, datetime, time
 from functools import lru_cache
 from typing import Any, Final
 
@@ -22,7 +21,7 @@ from ottla.formats.types.connect_json import from_envelope_schema
 from ottla.formats.types.conversion import Convert, each_item, nullable, unchanged
 from ottla.formats.types.model import DataType
 from ottla.formats.values.decimals import from_unscaled_bytes
-from ottla.formats.values.iso_time import parse_iso_time
+from ottla.formats.values.iso_time import parse_utc_time
 from ottla.sql import types
 from ottla.sql.errors import first_duplicate
 from ottla.sql.formats.coercion import Microseconds, row_coercer
@@ -50,10 +49,6 @@ def _nanoseconds(value: Any) -> Any:
     return Microseconds(value // 1_000) if type(value) is int else value
 
 
-def _utc_time(text: str) -> time:
-    return datetime.combine(date(2000, 1, 2), parse_iso_time(text)).astimezone(UTC).time()
-
-
 def _decimal(unscaled: Any, scale: int) -> Any:
     """JSON has the bytes in base64, or a number. Avro's own decimals are decoded already."""
     data = b64decode(unscaled, validate=True) if isinstance(unscaled, str) else unscaled
@@ -65,7 +60,7 @@ _SEMANTIC_TYPES: Final[Mapping[str | None, tuple[DataType, Convert]]] = {
     "io.debezium.time.Time": (types.TIME, unchanged),
     "io.debezium.time.MicroTime": (types.TIME, _microseconds),
     "io.debezium.time.NanoTime": (types.TIME, _nanoseconds),
-    "io.debezium.time.ZonedTime": (types.TIME, _utc_time),
+    "io.debezium.time.ZonedTime": (types.TIME, parse_utc_time),
     "io.debezium.time.Timestamp": (types.TIMESTAMP, unchanged),
     "io.debezium.time.MicroTimestamp": (types.TIMESTAMP, _microseconds),
     "io.debezium.time.NanoTimestamp": (types.TIMESTAMP, _nanoseconds),

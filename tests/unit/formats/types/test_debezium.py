@@ -47,6 +47,8 @@ def test_temporal_types(kind: Kind, name: str, value: Any, expected_type: DataTy
         ("int64", "MicroTimestamp", 9223372036825200000),
         ("int64", "MicroTime", 86_400_000_000),
         ("int64", "MicroTime", -1),
+        ("string", "ZonedTime", "24:00:00Z"),
+        ("string", "IsoTime", "24:00:00Z"),
         ("string", "ZonedTimestamp", "infinity"),
         ("string", "ZonedTimestamp", "0001-01-01T00:00:00+01:00"),
     ],

@@ -3,7 +3,7 @@
 import re
 import time
 from collections.abc import Collection, Mapping
-from datetime import datetime, timedelta, timezone
+from datetime import date, datetime, timedelta, timezone
 from functools import lru_cache, partial
 from typing import Any, Final
 
@@ -16,6 +16,7 @@ from ottla.formats.java.datetimes.zones import offset_text, zone_of
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.debezium import TIME
 from ottla.formats.types.temporal import epoch_milliseconds, timestamp_of
+from ottla.formats.values.iso_time import parse_iso_time
 
 _PER_SECOND: Final[Mapping[str | None, int]] = {
     **dict.fromkeys((f"{TIME}Timestamp", "ts_ms"), 10**3),
@@ -110,7 +111,7 @@ class TimezoneConverter(Transform):
         return None
 
     def _with_offset(self, iso: Any, *, has_date: bool) -> str:
-        moment = datetime.fromisoformat(iso if has_date else f"2000-01-01T{iso}")
+        moment = datetime.fromisoformat(iso) if has_date else datetime.combine(date(2000, 1, 1), parse_iso_time(iso))
         offset = self._zone.offset_at(epoch_milliseconds(moment) if has_date else time.time_ns() // 10**6)
         local = (
             moment.astimezone(timezone(timedelta(seconds=offset))).replace(tzinfo=None).isoformat(timespec="seconds")
