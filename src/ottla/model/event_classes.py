@@ -8,7 +8,7 @@ single class too, so that stored events stay readable when the union grows. ``Ev
 import dataclasses
 from collections.abc import Callable, Mapping
 from types import UnionType
-from typing import Annotated, Any, Final, Literal, TypeAliasType, Union, get_args, get_origin
+from typing import Annotated, Any, Final, Literal, TypeAliasType, TypeVar, Union, get_args, get_origin
 
 import msgspec
 from msgspec import Struct
@@ -162,8 +162,11 @@ def unaliased(kind: Any) -> Any:
     if not isinstance(alias, TypeAliasType):
         return kind
     value = alias.__value__
-    given = dict(zip(alias.__type_params__, get_args(kind), strict=False))
-    if given and (parameters := getattr(value, "__parameters__", ())):
+    given = {parameter: parameter.__default__ for parameter in alias.__type_params__ if parameter.has_default()}
+    given.update(zip(alias.__type_params__, get_args(kind), strict=False))
+    if isinstance(value, TypeVar):
+        value = given.get(value, value)
+    elif given and (parameters := getattr(value, "__parameters__", ())):
         value = value[tuple(given.get(parameter, parameter) for parameter in parameters)]
     return unaliased(value)
 

@@ -48,7 +48,7 @@ class Handler:
         key_kind: Any = bytes
         value_kind = annotation
         if self._takes_record:
-            key_kind, value_kind = get_args(annotation) or (bytes, bytes | None)
+            key_kind, value_kind = map(unaliased, get_args(annotation) or (bytes, bytes | None))
         # Most keys are not JSON, which is how a value of any type is read.
         self._keys = Decoder("key", bytes if key_kind is Any else key_kind, schemas)
         self._values = Decoder("value", value_kind, schemas)

@@ -102,7 +102,10 @@ def test_pydantic_models() -> None:
         assert handler(refund).call(record(value)) == refund(days=3)
         if writer != "json":
             assert handler(either).call(record(value)) == refund(days=3)
-    assert handler(either).call(record(b'{"kind": "refund", "days": 3}')) == refund(days=3)
+    as_json = record(b'{"kind": "refund", "days": 3}')
+    assert handler(either).call(as_json) == refund(days=3)
+    type Either = either
+    assert handler(ShareRecord[bytes, Either]).call(as_json).value == refund(days=3)
     assert handler(fine | refund).call(record(b'{"type": "Refund", "kind": "refund", "days": 3}')) == refund(days=3)
     with pytest.raises(RejectRecord, match="days"):
         handler(fine).call(record(b"{}"))
@@ -155,6 +158,8 @@ def test_a_record_may_be_annotated_with_an_alias() -> None:
     type Job[T] = ShareRecord[str, T]
     type FineJob = Job[Fine]
     assert handler(FineJob).call(record(THREE_DAYS["json"], key=b"ann")) == record(Fine(3), key="ann")
+    type AnyKey = Any
+    assert handler(ShareRecord[AnyKey, Fine]).call(record(THREE_DAYS["json"], key=b"ann")).key == b"ann"
 
 
 def test_an_erasure_reaches_only_a_handler_that_allows_none() -> None:

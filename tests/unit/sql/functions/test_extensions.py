@@ -45,7 +45,10 @@ def scaled(number: int, factor: int = FACTOR) -> int:
 def repeated(text: str | None, *more: str) -> str:
     return f"{text}{more}"
 
-type Day = date
+type Same[T] = T
+type Day = Same[date]
+type Money = Decimal
+type Many[T = int] = Iterator[T]
 
 @udf
 def combined(day: Day, clock: time) -> datetime:
@@ -57,7 +60,7 @@ def tagged(point: Point) -> Point:
     return point
 
 @udf
-def third(number: Annotated[int, "INT"]) -> dict[str, Annotated[Decimal, "DECIMAL(3, 2)"]]:
+def third(number: Annotated[int, "INT"]) -> dict[str, Annotated[Money, "DECIMAL(3, 2)"]]:
     return {"third": Decimal(number) / 3}
 
 @udf
@@ -65,7 +68,7 @@ def faulty(case: int) -> list[int]:
     return [lambda: 1 / 0, sys.exit, lambda: "1", lambda: [True], lambda: None][case]()
 
 @udtf
-def count_up(end: int) -> Iterator[int]:
+def count_up(end: int) -> Many:
     yield from range(end) if end >= 0 else itertools.count()
 
 @udaf(name="product")

@@ -9,6 +9,7 @@ from typing import Any, Final, get_args, get_origin, get_type_hints
 
 from ottla.formats.types.conversion import Convert
 from ottla.formats.types.model import DataType
+from ottla.model.event_classes import unaliased
 from ottla.sql.errors import SqlError
 from ottla.sql.functions.definitions import Accumulator, AggregateFunction, Function, ScalarFunction, TableFunction
 from ottla.sql.functions.extensions.annotations import Declared, declared
@@ -42,7 +43,7 @@ class _Signature:
         if name not in self._hints:
             part = "result" if name == "return" else f"parameter {name}"
             raise TypeError(f"the {part} of {self._function_name} needs an annotation")
-        return self._hints[name]
+        return unaliased(self._hints[name])
 
     def overloads(self) -> Iterator[dict[str, Any]]:
         """Yield the fields ``parameters`` and ``variadic`` of each overload."""

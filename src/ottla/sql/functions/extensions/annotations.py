@@ -50,7 +50,7 @@ def declared(annotation: Any) -> Declared:
         return replace(declared(arguments[arguments[0] is NoneType]), allows_none=True)
     if origin is Annotated:
         texts = [text for text in arguments[1:] if isinstance(text, str)]
-        return _scalar(arguments[0], parse_data_type(texts[0])) if texts else declared(arguments[0])
+        return _scalar(unaliased(arguments[0]), parse_data_type(texts[0])) if texts else declared(arguments[0])
     if origin is list:
         item = declared(arguments[0])
         return _declared(types.array_type(item.type), each_item(item.to_python), each_item(item.to_sql))
