@@ -23,7 +23,7 @@ import pytest
 from harness.postgres import Postgres, postgres_server, programs
 from harness.processes import wait_until
 from harness.started import ask
-from harness.upgrade.cluster import CURRENT, NODES, REPOSITORY, SECONDS, Cluster, Release, export_previous
+from harness.upgrade.cluster import CURRENT, NODES, REPOSITORY, SECONDS, Cluster, Release, install_previous
 from harness.upgrade.journal import KINDS, Journal
 from ottla.client.sync import EventStore
 from ottla.formats import SchemaDeserializer
@@ -59,9 +59,14 @@ class RestorePoint(NamedTuple):
     journal: Journal
 
 
+@pytest.fixture(scope="module")
+def previous(tmp_path_factory: pytest.TempPathFactory) -> Release:
+    return install_previous(tmp_path_factory.mktemp("previous"))
+
+
 @pytest.mark.parametrize("first", ["nodes", "programs"])
-def test_a_running_cluster_is_upgraded_node_by_node(tmp_path: Path, first: str) -> None:
-    with running_shop(tmp_path) as shop:
+def test_a_running_cluster_is_upgraded_node_by_node(tmp_path: Path, previous: Release, first: str) -> None:
+    with running_shop(tmp_path, previous) as shop:
         if first == "programs":
             shop.cluster.stop("traffic")
             start_traffic(shop, CURRENT, first_id=500_000)
@@ -83,11 +88,10 @@ def test_a_running_cluster_is_upgraded_node_by_node(tmp_path: Path, first: str) 
 
 
 @contextmanager
-def running_shop(home: Path) -> Iterator[Shop]:
+def running_shop(home: Path, previous: Release) -> Iterator[Shop]:
     """Set everything up with the previous release, and start the traffic."""
     if (binaries := programs()) is None:
         pytest.skip("PostgreSQL is not installed")
-    previous = export_previous(home / "previous")
     with postgres_server(binaries) as database, closing(Cluster(home)) as cluster:
         shop = Shop(cluster=cluster, database=database, journal=Journal(home / "journal"), previous=previous)
         cluster.start(previous, NODES, previous.services)

@@ -25,27 +25,33 @@ SECONDS = 120
 
 @dataclass(frozen=True, kw_only=True)
 class Release:
-    """The source of a release. It runs with the libraries of this environment."""
-
-    source: Path
+    python: Path
+    """The interpreter of an environment in which the release is installed."""
     version: str
     services: tuple[str, ...]
     """Those that `ottla start` serves by default."""
 
 
 CURRENT = Release(
-    source=REPOSITORY / "src", version=__version__, services=("registry", "connect", "sql", "console", "rest")
+    python=Path(sys.executable), version=__version__, services=("registry", "connect", "sql", "console", "rest")
 )
 
 
-def export_previous(directory: Path) -> Release:
-    """Unpack the source of 0.4.0 from the repository's history. Skips the test in a checkout without that."""
-    done = subprocess.run(["git", "archive", "acebe217", "src"], cwd=REPOSITORY, capture_output=True, check=False)
+def install_previous(directory: Path) -> Release:
+    """Install 0.4.0 from the repository's history, on the oldest Python that it supports.
+
+    uv downloads that Python if the machine lacks it. Skips the test in a checkout without the history.
+    """
+    done = subprocess.run(["git", "archive", "acebe217"], cwd=REPOSITORY, capture_output=True, check=False)
     if done.returncode != 0:
         pytest.skip(f"this checkout lacks the previous release: {done.stderr.decode().strip()}")
     with tarfile.open(fileobj=io.BytesIO(done.stdout)) as tar:
-        tar.extractall(directory, filter="data")
-    return Release(source=directory / "src", version="0.4.0.dev0", services=("registry", "connect", "sql", "console"))
+        tar.extractall(directory / "source", filter="data")
+    python = directory / "venv" / "bin" / "python"
+    uv = [sys.executable, "-m", "uv", "--quiet", "--no-cache", "--directory", str(directory)]
+    subprocess.run([*uv, "venv", "--python", "3.11", "venv"], check=True)
+    subprocess.run([*uv, "pip", "install", "--compile-bytecode", "--python", python, "./source[postgres]"], check=True)
+    return Release(python=python, version="0.4.0.dev0", services=("registry", "connect", "sql", "console"))
 
 
 class Cluster:
@@ -79,7 +85,7 @@ class Cluster:
     def launch(self, name: str, release: Release, *arguments: str) -> None:
         """Run Python with these arguments until `stop`."""
         self._processes[name] = spawn(
-            [sys.executable, *arguments], stderr=self.home / f"{name}.log", env=self._variables(release), cwd=self.home
+            [str(release.python), *arguments], stderr=self.home / f"{name}.log", env=self._variables(), cwd=self.home
         )
 
     def assert_all_run(self) -> None:
@@ -119,9 +125,9 @@ class Cluster:
     def _run(self, release: Release, arguments: Sequence[str], stdin: str = "") -> subprocess.CompletedProcess[str]:
         inherited = {name: value for name, value in os.environ.items() if name != "PYTHONDONTWRITEBYTECODE"}
         return subprocess.run(
-            [sys.executable, "-m", "ottla", *arguments],
+            [release.python, "-m", "ottla", *arguments],
             cwd=self.home,
-            env=inherited | self._variables(release),
+            env=inherited | self._variables(),
             input=stdin,
             capture_output=True,
             text=True,
@@ -129,9 +135,8 @@ class Cluster:
             check=False,
         )
 
-    def _variables(self, release: Release) -> dict[str, str]:
+    def _variables(self) -> dict[str, str]:
         return {
-            "PYTHONPATH": str(release.source),
             "KAFKA_BOOTSTRAP_SERVERS": self.bootstrap,
             "SCHEMA_REGISTRY_URL": self.registries,
             "KAFKA_CONNECT_URL": self.url("connect"),
