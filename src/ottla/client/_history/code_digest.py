@@ -2,22 +2,24 @@
 
 It changes with their code, their fields, and the helpers, constants and closures that they use, but not with comments,
 line numbers, file names or the process. So a snapshot is not trusted after a deployment that has changed its fold.
-The standard library and the libraries that define classes count only by name. In doubt the digest changes, which costs
-one replay.
+The code of the standard library and of the libraries that define classes counts only by name. In doubt the digest
+changes, which costs one replay.
 """
 
 import dataclasses
+import pickle
 import re
 import sys
+import types
 from annotationlib import Format, get_annotations
-from collections import deque
+from collections import defaultdict, deque
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
 from functools import cached_property, partial, singledispatchmethod
 from pathlib import PurePath
-from types import CodeType, FunctionType, MethodType, ModuleType, SimpleNamespace
-from typing import Any, Final, ForwardRef, get_args, get_origin, get_type_hints
+from types import BuiltinMethodType, CodeType, FunctionType, MethodType, MethodWrapperType, ModuleType, SimpleNamespace
+from typing import Any, Final, ForwardRef, TypeAliasType, get_args, get_origin, get_type_hints
 from uuid import uuid4
 
 from msgspec import Struct
@@ -27,8 +29,13 @@ from ottla.model.event_classes import upgrades_of
 from ottla.model.models import is_model
 
 _LIBRARIES: Final = frozenset({"ottla", "msgspec", "pydantic", "pydantic_core", "attr", "attrs", "typing_extensions"})
-_VALUE_MODULES: Final = frozenset({"builtins", "datetime", "decimal", "fractions", "re", "uuid", "zoneinfo"})
+_VALUE_MODULES: Final = frozenset({"_struct", "builtins", "datetime", "decimal", "fractions", "re", "uuid", "zoneinfo"})
 """The ``repr`` of their objects is the value."""
+_PROCESS_PACKAGES: Final = frozenset(
+    {"asyncio", "concurrent", "logging", "multiprocessing", "queue", "random", "threading"}
+)
+"""Their objects differ between processes."""
+_LAZY_IMPORT: Final[Any] = getattr(types, "LazyImportType", ())  # Since Python 3.15.
 _GENERATED: Final = (
     r"_abc_|__annotat|__pydantic_|__msgspec_|__class_vars__|__signature__|__private_attributes__|__slotnames__"
 )
@@ -69,7 +76,7 @@ def code_digest(root: Any) -> bytes:
 def _may_refer_to_itself(kind: type) -> bool:
     """Return False for immutable values of libraries, of which equal ones are one object only by chance."""
     return (
-        issubclass(kind, type | FunctionType | list | dict)
+        issubclass(kind, type | FunctionType | TypeAliasType | list | dict)
         or not _is_library(kind.__module__)
         or kind is SimpleNamespace
     )
@@ -99,12 +106,16 @@ def _items(value: Any) -> list[Any] | None:
     """Return the content of a container, or of a subclass of a number or a text; None for any other value."""
     kind = type(value)
     is_library = _is_library(kind.__module__)
+    if isinstance(value, defaultdict):
+        return [value.default_factory, dict(value)]
+    if isinstance(value, deque):
+        return [value.maxlen, *value]
     # An application's own mapping may read a database. Its attributes describe it.
     if isinstance(value, Mapping if is_library else dict):
         return [part for item in list(value.items()) for part in item]
     if isinstance(value, set | frozenset):
         return sorted(value, key=_plain_repr)
-    if isinstance(value, list | tuple | deque):
+    if isinstance(value, list | tuple):
         return list(value)
     if not is_library and isinstance(value, int | float | str | bytes):
         builtin: Any = next(base for base in kind.__mro__ if base.__module__ == "builtins")
@@ -129,16 +140,33 @@ def _describe_object(value: Any) -> tuple[str, list[Any]]:
     if isinstance(value, PurePath):
         return str(value), []
     if _is_library(kind.__module__) and kind is not SimpleNamespace:
-        # As for a logger or a registry's client, whose attributes differ between processes.
-        return kind.__name__, []
+        return kind.__name__, _library_object_parts(value)
     slots = [name for base in kind.__mro__ for name in vars(base).get("__slots__", ()) if name[:2] != "__"]
     return "object", [kind, getattr(value, "__dict__", None), *(getattr(value, name, None) for name in slots)]
+
+
+def _library_object_parts(value: Any) -> list[Any]:
+    """Return what ``pickle`` would rebuild an object from, such as the field name of an ``attrgetter``.
+
+    Return nothing for an object that belongs to its process, such as a logger, a lock or a registry's client.
+    """
+    package = type(value).__module__.partition(".")[0]
+    if package in _LIBRARIES or package in _PROCESS_PACKAGES:
+        return []
+    try:
+        reduced = value.__reduce_ex__(pickle.DEFAULT_PROTOCOL)
+    except TypeError:
+        return []
+    # A global object is reduced to its name. After the state come iterators over the items.
+    return [reduced] if isinstance(reduced, str) else list(reduced[:3])
 
 
 def _wrapped(value: Any) -> list[Any] | None:
     """Return the functions and arguments inside a wrapper of the standard library's; None for any other value."""
     if isinstance(value, MethodType):
         return [value.__func__, value.__self__]
+    if isinstance(value, BuiltinMethodType | MethodWrapperType):
+        return [value.__name__, value.__self__]
     if isinstance(value, partial):
         return [value.func, value.args, value.keywords]
     if isinstance(value, property):
@@ -159,7 +187,7 @@ def _function_parts(function: FunctionType) -> Iterator[Any]:
         return
     yield from (function.__code__, function.__defaults__, function.__kwdefaults__)
     names = list(dict.fromkeys(_names(function.__code__)))
-    used = [function.__globals__[name] for name in names if name in function.__globals__]
+    used = list(_named_values(function.__globals__, names))
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # The variable is not assigned yet.
             used.append(cell.cell_contents)
@@ -167,8 +195,28 @@ def _function_parts(function: FunctionType) -> Iterator[Any]:
     for value in used:  # It grows by the attributes of modules, as in `rules.fees.monthly`.
         if isinstance(value, ModuleType) and not _is_library(value.__name__) and value not in modules:
             modules.add(value)
-            used.extend(vars(value)[name] for name in names if name in vars(value))
+            used.extend(_module_attributes(value, names))
         yield value
+
+
+def _module_attributes(module: ModuleType, names: list[str]) -> Iterator[Any]:
+    for name in names:
+        # After `lazy import rules.fees`, the package has no such attribute until its first use.
+        if f"{module.__name__}.{name}" in getattr(sys, "lazy_modules", ()):
+            with suppress(Exception):
+                getattr(module, name)
+    return _named_values(vars(module), names)
+
+
+def _named_values(namespace: Mapping[str, Any], names: list[str]) -> Iterator[Any]:
+    """Yield the values of the names that exist. A lazy import is carried out, unless it fails."""
+    for name in names:
+        if name in namespace:
+            value = namespace[name]
+            if isinstance(value, _LAZY_IMPORT):
+                with suppress(Exception):
+                    value = value.resolve()
+            yield value
 
 
 def _names(code: CodeType) -> Iterator[str]:

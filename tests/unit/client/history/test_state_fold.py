@@ -7,6 +7,7 @@ from collections import defaultdict
 from dataclasses import dataclass, make_dataclass
 from datetime import UTC, datetime, timedelta, timezone
 from decimal import Decimal
+from pathlib import Path
 from types import ModuleType
 from typing import Any
 
@@ -47,7 +48,10 @@ class Band(typing.NamedTuple):
 
 RATES["more"] = (Table(usd=22), Cents(23), Band(0), collections.deque([24]))
 
+type Tree = dict[str, Tree] | bool
+
 class Fees:
+    waived: Tree
     ledger: OnlyForTypeCheckers | int
 
     def flat(self):
@@ -125,6 +129,7 @@ CHANGES = [
     ("int = 6", "int = 4"),
     ("int = 7", "int = 4"),
     ("daily", "weekly"),
+    ("Tree] | bool", "Tree] | int"),
     ("balance: int", "balance: float"),
     ("return 8", "return 4"),
     ("digits=2", "digits=4"),
@@ -154,6 +159,75 @@ def test_each_change_of_behaviour_changes_the_digest(monkeypatch: pytest.MonkeyP
     digest = digest_of(PROGRAM, monkeypatch)
     assert digest_of("# A comment.\n" + PROGRAM, monkeypatch, "moved") == digest
     assert [old for old, new in CHANGES if digest_of(PROGRAM.replace(old, new), monkeypatch) == digest] == []
+
+
+def digest_with(constant: str, monkeypatch: pytest.MonkeyPatch) -> bytes:
+    program = f"""
+import argparse, array, collections, ipaddress, logging, operator, queue, random, re, statistics, string, struct
+from ottla.client._history.state_fold import StateFold
+CONSTANT = {constant}
+digest = StateFold(int, lambda state, event: CONSTANT, inputs=()).digest
+"""
+    return digest_of(program, monkeypatch)
+
+
+@pytest.mark.parametrize(
+    "constant",
+    [
+        "operator.attrgetter('field1')",
+        "operator.itemgetter(1)",
+        "operator.methodcaller('get', 1)",
+        "collections.defaultdict(lambda: 1)",
+        "collections.deque(maxlen=1)",
+        "dict(tea=1).get",
+        "(1).__add__",
+        "re.compile('1').match",
+        "string.Template('$a 1')",
+        "t'{1}'",
+        "ipaddress.ip_network('127.1.0.0/24')",
+        "array.array('i', [1])",
+        "struct.Struct('1s')",
+        "argparse.Namespace(rate=1)",
+        "statistics.NormalDist(1)",
+    ],
+)
+def test_objects_of_the_standard_library_count_with_their_values(
+    constant: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    digest = digest_with(constant, monkeypatch)
+    assert digest_with(constant, monkeypatch) == digest
+    assert digest_with(constant.replace("1", "2"), monkeypatch) != digest
+
+
+@pytest.mark.parametrize("constant", ["random.Random({}).choice", "logging.getLogger('bank{}')", "queue.Queue({})"])
+def test_the_state_of_a_process_does_not_count(constant: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    assert digest_with(constant.format(1), monkeypatch) == digest_with(constant.format(2), monkeypatch)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("statement", "call"),
+    [
+        ("from rules.fees import monthly", "monthly"),
+        ("import rules.fees", "rules.fees.monthly"),
+        ("import rules", "rules.monthly"),
+    ],
+)
+def test_a_helper_counts_although_it_is_imported_lazily(tmp_path: Path, statement: str, call: str) -> None:
+    """Python 3.14 ignores `__lazy_modules__`."""
+    lazily = "__lazy_modules__ = ['rules', 'rules.fees']\n"
+    program = f"""{lazily}{statement}
+from ottla.client._history.state_fold import StateFold
+print(StateFold(int, lambda state, event: state + {call}(), inputs=()).digest)
+"""
+    (tmp_path / "rules").mkdir()
+    (tmp_path / "rules" / "__init__.py").write_text(f"{lazily}from rules.fees import monthly\n")
+
+    def digest(fee: int) -> bytes:
+        (tmp_path / "rules" / "fees.py").write_text(f"def monthly():\n    return {fee}\n")
+        return subprocess.check_output([sys.executable, "-B", "-c", program], cwd=tmp_path)
+
+    assert digest(1) == digest(1) != digest(2)
 
 
 def test_a_large_table_hides_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
