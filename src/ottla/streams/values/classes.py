@@ -184,7 +184,7 @@ def _find_class(name: str) -> type:
     problem = "defines several classes" if candidates else "has not defined a data class"
     raise StateError(
         f"a stored value is a {module}.{qualified_name}, but the application {problem} of that name. Import it "
-        f"before the application runs; if it was renamed, keep `{qualified_name} = NewName` in {module}"
+        f"before the application runs, without `lazy`; if it was renamed, keep `{qualified_name} = NewName` in {module}"
     )
 
 

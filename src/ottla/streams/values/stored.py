@@ -11,7 +11,7 @@ Other serdes are used as they are. Java's scalars reject what they cannot hold, 
 """
 
 import math
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import lru_cache
 from typing import Any, Final
 
@@ -208,7 +208,7 @@ def _is_equal(value: Any, copy: Any) -> bool:
 
 def _has_lossy_part(value: Any) -> bool:
     """Return True if a value contains NaN or infinity, which JSON writes as null, or a secret, which it masks."""
-    if isinstance(value, dict):
+    if isinstance(value, Mapping):
         return any(map(_has_lossy_part, value.values()))
     if isinstance(value, list | tuple | set | frozenset):
         return any(map(_has_lossy_part, value))

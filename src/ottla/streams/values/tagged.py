@@ -7,6 +7,7 @@ Null, booleans, strings, finite numbers and dictionaries with string keys are pl
 begins with a tag. Neither JSON nor a registry's framing begins like the prefix. This is a storage format.
 """
 
+import builtins
 import math
 from base64 import b64decode, b64encode
 from collections import Counter, OrderedDict, defaultdict, deque
@@ -31,6 +32,8 @@ PREFIX: Final = b"py1:"
 _SCALARS: Final = frozenset({type(None), bool, int, str})
 _SEQUENCES: Final[dict[str, type]] = {kind.__name__: kind for kind in (list, tuple, set, frozenset)}
 _MAPPINGS: Final[dict[str, type]] = {kind.__name__: kind for kind in (dict, Counter, OrderedDict)}
+if hasattr(builtins, "frozendict"):  # Since Python 3.15.
+    _MAPPINGS["frozendict"] = builtins.frozendict
 _FACTORIES: Final[dict[str, type]] = (
     _SEQUENCES | _MAPPINGS | {kind.__name__: kind for kind in (int, float, str, Decimal)}
 )

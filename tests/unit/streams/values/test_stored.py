@@ -1,8 +1,9 @@
 """Which bytes are stored, which values fail their record, and classes that change. Covers: streams/values."""
 
+import builtins
 import math
 import sys
-from collections import defaultdict
+from collections import Counter, defaultdict
 from dataclasses import dataclass, field, make_dataclass
 from datetime import date
 from threading import Lock
@@ -68,6 +69,24 @@ def test_plain_data_comes_back_as_its_declared_type() -> None:
     assert kept({"amount": 2, "day": "2026-03-01"}, Sale) == Sale(2, date(2026, 3, 1))
     assert kept([{"amount": 2}], list[Sale]) == [Sale(2)]
     assert kept([1, 2], set[int]) == {1, 2}
+
+
+@pytest.mark.parametrize("untyped", [Any, dict, dict[str, Any]])
+def test_an_alias_of_an_untyped_container_keeps_the_types_of_its_parts(untyped: Any) -> None:
+    type Document = untyped
+    assert type(kept({"seen": Counter("aab")}, Document)["seen"]) is Counter
+    assert stored(serde_of(Document)).serialize({"seen": 1}) == b'{"seen":1}'
+
+
+@pytest.mark.parametrize(
+    "mapping", [getattr(builtins, name) for name in ("dict", "frozendict") if name in dir(builtins)]
+)
+def test_a_built_in_mapping_keeps_its_type(mapping: type) -> None:
+    for value in (mapping(a=1), mapping(a=(1, math.inf))):
+        (copy,) = kept([value])
+        assert (type(copy), copy) == (mapping, value)
+    with pytest.raises(ValueError, match="would lose a NaN"):
+        kept(mapping(amount=math.nan), Sale)
 
 
 def test_a_class_that_cannot_be_stored_comes_back_as_an_equal_value() -> None:
