@@ -8,7 +8,10 @@ import socket
 import subprocess
 from contextlib import closing
 from pathlib import Path
+from urllib.error import HTTPError
 from urllib.request import urlopen
+
+import pytest
 
 from harness.clusters import ottla_command
 from harness.processes import wait_until
@@ -46,6 +49,27 @@ def test_queries_are_resumed_without_a_client(tmp_path: Path) -> None:
     with started(tmp_path, "--services", "sql", lines=2) as (process, addresses):
         wait_until(lambda: bool(children(process)), seconds=10, what="the services' process to start")
         assert ask(f"{addresses['sql']}/ksql", {"ksql": "SHOW STREAMS;"})[0]["streams"][0]["name"] == "S"
+
+
+def test_a_service_that_cannot_resume_is_retried_while_the_others_serve(tmp_path: Path) -> None:
+    extension = tmp_path / "functions.py"
+    log = tmp_path / "log"
+    options = ("--services", "registry,sql", "-c", f"ksql.extension.dir={tmp_path}", "--log-level", "info")
+    create = "CREATE STREAM s (id INT KEY, v INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);"
+    with started(tmp_path, *options, lines=3) as (_, addresses):
+        ask(f"{addresses['sql']}/ksql", {"ksql": create})
+    extension.write_text("import not_installed\n")
+    log.unlink()
+    with started(tmp_path, *options, lines=3) as (_, addresses):
+        wait_until(lambda: "not_installed" in log.read_text(), seconds=60, what="the first attempt")
+        assert ask(f"{addresses['registry']}/subjects") == []
+        with pytest.raises(HTTPError) as refused:
+            urlopen(f"{addresses['sql']}/info", timeout=60)
+        with refused.value as answer:
+            assert (answer.status, b"not_installed" in answer.read()) == (503, True)
+        extension.unlink()
+        wait_until(lambda: "service started service=sql" in log.read_text(), seconds=60, what="a later attempt")
+    assert "the services process exited" not in log.read_text()
 
 
 def test_sql_state_is_kept_in_the_data_directory_until_its_table_is_dropped(tmp_path: Path) -> None:

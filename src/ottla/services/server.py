@@ -16,6 +16,7 @@ import uvicorn
 from starlette.responses import Response
 from starlette.types import ASGIApp, Message, Receive, Scope, Send
 
+from ottla.runtime.backoff import Backoff
 from ottla.runtime.logging import get_logger
 from ottla.runtime.tls.server import ServerTls
 from ottla.security.tls.settings import ServerTlsSettings
@@ -172,6 +173,18 @@ class ServiceServer:
         async with self._until_deadline():
             return await service.wake()
         return None
+
+    async def resume(self, service: ServiceSocket) -> None:
+        """Start a service that has work to resume. Retry until it has started, or the server is told to stop."""
+        backoff = Backoff()
+        async with self._until_deadline():
+            while self._deadline is None:
+                try:
+                    await service.wake()
+                    return
+                except Exception as error:
+                    log.error("service cannot start", service=service.name, exc_info=error)
+                await asyncio.sleep(backoff.next_seconds())
 
     async def _dispatch(self, scope: Scope, receive: Receive, send: Send) -> None:
         await self._guards[scope["server"][1]]({**scope, SHARES: self._shares}, receive, send)

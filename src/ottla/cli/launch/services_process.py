@@ -231,11 +231,14 @@ async def serve(
     async with pool, _known_as_open(lent_login, sockets), asyncio.TaskGroup() as group:
         group.create_task(server.run(), name="services")
         for service in services:
-            if service.name in at_once and await server.wake(service) is None:
-                return
             if announce:
+                if service.name in at_once and await server.wake(service) is None:
+                    return
                 sys.stdout.write(f"ready {service.name}={url_of(service.socket, security.scheme)}\n")
                 sys.stdout.flush()
+            elif service.name in at_once:
+                # The services of a node share this process, so one that cannot start must not end it.
+                group.create_task(server.resume(service), name=f"resume {service.name}")
 
 
 @asynccontextmanager
