@@ -6,7 +6,7 @@ from typing import Any, Final, Union, get_args, get_origin, is_typeddict
 
 from msgspec import NODEFAULT, inspect
 
-from ottla.model.event_classes import members_of, unaliased
+from ottla.model.event_classes import members_of
 
 _UNTYPED: Final = (Any, dict, list, dict[str, Any], list[Any])
 _SCALAR_TYPES: Final[dict[type, type]] = {
@@ -21,7 +21,7 @@ _CLASS_TYPES: Final = (inspect.DataclassType, inspect.StructType, inspect.TypedD
 
 def is_untyped(kind: Any) -> bool:
     """Return True if a type leaves the types of all its parts open."""
-    return unaliased(kind) in _UNTYPED
+    return kind in _UNTYPED
 
 
 def classes_of(kind: Any) -> tuple[type, ...]:

@@ -9,7 +9,6 @@ from typing import Any, Final
 from msgspec import inspect
 
 from ottla.formats.values.scalar_fields import scalar_fields_check
-from ottla.model.event_classes import unaliased
 from ottla.streams.values.declared import is_untyped
 
 Check = Callable[[Any], bool]
@@ -20,7 +19,7 @@ _EXACT: Final = frozenset({str, int, bool, type(None)})
 def quick_check(kind: Any) -> Check | None:
     """Return the check for values of a declared type, or None if only reading them back can tell."""
     if is_untyped(kind):
-        if unaliased(kind) is Any:
+        if kind is Any:
             return is_plain
         container = dict if isinstance(inspect.type_info(kind), inspect.DictType) else list
         return lambda value: type(value) is container and is_plain(value)

@@ -22,6 +22,7 @@ from ottla.formats.python_values import read_model
 from ottla.formats.serdes import JsonSerde, Serde, unchecked
 from ottla.formats.values.decimals import decimal_text
 from ottla.formats.values.json_numbers import ExactFloat, read_float
+from ottla.model.event_classes import unaliased
 from ottla.model.models import is_model
 from ottla.services.errors import is_bad_record
 from ottla.streams.registry_formats import RegistrySerde
@@ -93,7 +94,7 @@ def _stored(serde: JsonSerde | RegistrySerde) -> Serde:
     if isinstance(serde, JsonSerde):
         encode: Callable[[Any], bytes] = _encode_common
         decode: Callable[[bytes], Any] = msgspec.json.Decoder(kind, float_hook=read_float, dec_hook=read_model).decode
-        is_unchanged = quick_check(kind)
+        is_unchanged = quick_check(unaliased(kind))
         may_set_fields = False
     else:
         encode = serde.serialize
@@ -128,7 +129,7 @@ def _stored(serde: JsonSerde | RegistrySerde) -> Serde:
     if is_unchanged is None:
         return ReadBackSerde(serde.name, read_back, deserialize, round_trip=round_trip)
     # Without a declared type, an equal copy is not enough: an enum may equal its value, and a Counter a dictionary.
-    otherwise = write_changed if is_untyped(kind) else read_back
+    otherwise = write_changed if is_untyped(unaliased(kind)) else read_back
     return Serde(serde.name, lambda value: encode(value) if is_unchanged(value) else otherwise(value), deserialize)
 
 

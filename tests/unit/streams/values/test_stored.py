@@ -78,6 +78,15 @@ def test_an_alias_of_an_untyped_container_keeps_the_types_of_its_parts(untyped: 
     assert stored(serde_of(Document)).serialize({"seen": 1}) == b'{"seen":1}'
 
 
+def test_an_alias_still_counts_as_a_declared_type_for_max() -> None:
+    type Document = dict[str, Any]
+    app = App("a", "127.0.0.1:1")
+    app.stream("in", key=str, value=Document).group_by_key().max(lambda document: document["day"], name="latest")
+    driver = TestDriver(app)
+    driver.send("in", {"day": "2026-01-02"}, key="ann")
+    assert driver.store("latest")["ann"] == "2026-01-02"
+
+
 @pytest.mark.parametrize(
     "mapping", [getattr(builtins, name) for name in ("dict", "frozendict") if name in dir(builtins)]
 )
