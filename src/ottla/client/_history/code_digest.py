@@ -209,14 +209,20 @@ def _module_attributes(module: ModuleType, names: list[str]) -> Iterator[Any]:
 
 
 def _named_values(namespace: Mapping[str, Any], names: list[str]) -> Iterator[Any]:
-    """Yield the values of the names that exist. A lazy import is carried out, unless it fails."""
+    """Yield the values of the names that exist."""
     for name in names:
         if name in namespace:
             value = namespace[name]
-            if isinstance(value, _LAZY_IMPORT):
-                with suppress(Exception):
-                    value = value.resolve()
-            yield value
+            yield _imported(value) if isinstance(value, _LAZY_IMPORT) else value
+
+
+def _imported(lazy_import: Any) -> Any:
+    try:
+        return lazy_import.resolve()
+    except ModuleNotFoundError:
+        return lazy_import  # An optional package, which the fold cannot use either.
+    except Exception:
+        return uuid4()  # An import cycle. The fold will use code that is not known yet.
 
 
 def _names(code: CodeType) -> Iterator[str]:

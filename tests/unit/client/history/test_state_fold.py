@@ -230,6 +230,23 @@ print(StateFold(int, lambda state, event: state + {call}(), inputs=()).digest)
     assert digest(1) == digest(1) != digest(2)
 
 
+@pytest.mark.slow
+def test_a_helper_counts_although_its_module_imports_the_fold(tmp_path: Path) -> None:
+    (tmp_path / "bank.py").write_text("""__lazy_modules__ = ["rules"]
+from rules import fee
+from ottla.client._history.state_fold import StateFold
+print(StateFold(int, lambda state, event: state + fee(), inputs=()).digest)
+""")
+
+    def digest(fee: int) -> bytes:
+        # Only a lazy import allows the cycle before the definition.
+        parts = [f"def fee():\n    return {fee}\n", "import bank\n"]
+        (tmp_path / "rules.py").write_text("".join(reversed(parts) if sys.version_info >= (3, 15) else parts))
+        return subprocess.check_output([sys.executable, "-B", "-c", "import rules"], cwd=tmp_path)
+
+    assert digest(1) != digest(2)
+
+
 def test_a_large_table_hides_no_change(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(code_digest, "PARTS_MAX", 100)
 
