@@ -85,7 +85,10 @@ class Cluster:
     def launch(self, name: str, release: Release, *arguments: str) -> None:
         """Run Python with these arguments until `stop`."""
         self._processes[name] = spawn(
-            [str(release.python), *arguments], stderr=self.home / f"{name}.log", env=self._variables(), cwd=self.home
+            [str(release.python), *arguments],
+            stderr=self.home / f"{name}.log",
+            env=self._variables(release),
+            cwd=self.home,
         )
 
     def assert_all_run(self) -> None:
@@ -127,7 +130,7 @@ class Cluster:
         return subprocess.run(
             [release.python, "-m", "ottla", *arguments],
             cwd=self.home,
-            env=inherited | self._variables(),
+            env=inherited | self._variables(release),
             input=stdin,
             capture_output=True,
             text=True,
@@ -135,8 +138,9 @@ class Cluster:
             check=False,
         )
 
-    def _variables(self) -> dict[str, str]:
+    def _variables(self, release: Release) -> dict[str, str]:
         return {
+            "PYTHONPATH": str(REPOSITORY / "src") if release is CURRENT else "",
             "KAFKA_BOOTSTRAP_SERVERS": self.bootstrap,
             "SCHEMA_REGISTRY_URL": self.registries,
             "KAFKA_CONNECT_URL": self.url("connect"),
