@@ -205,6 +205,8 @@ def any_conditions(rng: Random) -> Conditions:
         pytest.param(15, id="compacted decision that raises the epoch"),
         pytest.param(30, id="delayed decision with an unused partition"),
         pytest.param(642923188, id="delayed decision after a hole, whose first marker seems older"),
+        pytest.param(609150921, id="short history, and a delayed marker that fits the next decision"),
+        pytest.param(609150933, id="short history, and a skew of one pause between commits"),
         *(pytest.param(seed, marks=pytest.mark.soak) for seed in seeds.several(200)),
     ],
 )

@@ -10,7 +10,8 @@ completed::
 
 The leader's clock may differ from the coordinator's. An alignment is possible if one skew puts every marker into the
 interval of its decision, and the possible alignment with the least skew is taken. That is the right one if the skew is
-less than half the pause between two commits. With more skew, irregular commits rule out the wrong ones.
+less than half the pause between two commits. With more skew, irregular commits rule out the wrong ones. A history
+that compaction has cut short has too few of them, so every alignment within the usual skew then counts as possible.
 
 That all markers precede the known decisions is an alignment too. It rules out no other one: the history can start just
 before its first decision, so even a tiny skew can make that decision's marker seem older.
@@ -23,6 +24,8 @@ from ottla.backup.cut.scan import Commit, Marker
 from ottla.backup.cut.transaction_log import NOT_COMPLETE, Decision, History
 
 SKEW_MS_MAX: Final = 5000
+_USUAL_SKEW_MS: Final = 100
+"""Clocks that NTP synchronizes differ by less."""
 _DRIFT: Final = 0.0005
 """The highest rate at which NTP corrects a clock."""
 _ROUNDING_MS: Final = 1
@@ -79,6 +82,8 @@ def match_decisions(commits: Sequence[Commit], history: History) -> list[Decisio
     distances[_BEFORE_HISTORY] = max(commits[-1].marker.timestamp - history.start_ms, 0)
     possible: list[_Alignment] = []
     skew_max: float = SKEW_MS_MAX
+    is_cut_short = commits[0].marker.timestamp <= history.start_ms + _USUAL_SKEW_MS
+    plausible_skew = _USUAL_SKEW_MS if is_cut_short else 0
     for index in sorted(_possible_last(commits[-1], decisions), key=distances.__getitem__):
         if distances[index] > skew_max:
             break
@@ -86,7 +91,7 @@ def match_decisions(commits: Sequence[Commit], history: History) -> list[Decisio
             possible.append(_Alignment(distances[index], []))
         elif alignment := _align(commits, history, index):
             possible.append(alignment)
-            skew_max = min(skew_max, alignment.skew * _CLEAR_LEAD)
+            skew_max = min(skew_max, max(alignment.skew * _CLEAR_LEAD, plausible_skew))
     candidates = [alignment for alignment in possible if alignment.skew <= skew_max]
     return candidates[0].decisions if len(candidates) == 1 else None
 
