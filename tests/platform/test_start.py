@@ -57,7 +57,14 @@ def test_a_service_that_cannot_resume_is_retried_while_the_others_serve(tmp_path
     options = ("--services", "registry,sql", "-c", f"ksql.extension.dir={tmp_path}", "--log-level", "info")
     create = "CREATE STREAM s (id INT KEY, v INT) WITH (KAFKA_TOPIC='s', VALUE_FORMAT='JSON', PARTITIONS=1);"
     with started(tmp_path, *options, lines=3) as (_, addresses):
-        ask(f"{addresses['sql']}/ksql", {"ksql": create})
+        ask(f"{addresses['sql']}/ksql", {"ksql": f"{create} CREATE STREAM copied AS SELECT * FROM s;"})
+        ask(f"{addresses['sql']}/ksql", {"ksql": "INSERT INTO s (id, v) VALUES (1, 1);"})
+        with Admin(addresses["bootstrap"]) as admin:
+            wait_until(
+                lambda: any(admin.group_offsets(group.group_id) for group in admin.list_groups()),
+                seconds=60,
+                what="the query's first commit",
+            )
     extension.write_text("import not_installed\n")
     log.unlink()
     with started(tmp_path, *options, lines=3) as (_, addresses):
@@ -67,6 +74,9 @@ def test_a_service_that_cannot_resume_is_retried_while_the_others_serve(tmp_path
             urlopen(f"{addresses['sql']}/info", timeout=60)
         with refused.value as answer:
             assert (answer.status, b"not_installed" in answer.read()) == (503, True)
+        check = [*ottla_command(), "cluster", "health", "-b", addresses["bootstrap"], "--sql-url", addresses["sql"]]
+        health = subprocess.run(check, capture_output=True, text=True, check=False)
+        assert (health.returncode, "not_installed" in health.stdout) == (1, True), health.stdout
         extension.unlink()
         wait_until(lambda: "service started service=sql" in log.read_text(), seconds=60, what="a later attempt")
     assert "the services process exited" not in log.read_text()
