@@ -69,6 +69,24 @@ def test_only_the_same_fold_continues_a_snapshot(bootstrap: str, topic: str) -> 
     assert loaded(bootstrap, topic, fold_version="2") == (Total(6), 0)
 
 
+def test_a_value_counts_although_it_is_defined_after_the_store(bootstrap: str, topic: str) -> None:
+    def run(fee: int) -> tuple[Any, int]:
+        seen = []
+
+        def charge(state: Total, event: Added) -> Total:
+            seen.append(event)
+            return add(state, Added(event.amount - defined_later))
+
+        with new_store(bootstrap, topic, fold=charge) as store:
+            defined_later = fee
+            result = store.load_state("k")
+        return result.state, result.replayed
+
+    with new_store(bootstrap, topic) as store:
+        store.append("k", [Added(10)] * 3, expected=-1)
+    assert [run(1), run(1), run(2)] == [(Total(27), 3), (Total(27), 0), (Total(24), 3)]
+
+
 def test_the_pattern_of_a_job_selects_the_events_alone(topic: str, snapshot: ConsumerRecord) -> None:
     assert [name for name in (topic, snapshot.topic) if is_selected_by(f"{topic}.*", name)] == [topic]
 

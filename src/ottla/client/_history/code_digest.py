@@ -13,7 +13,7 @@ import sys
 import types
 from annotationlib import Format, get_annotations
 from collections import defaultdict, deque
-from collections.abc import Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import suppress
 from enum import Enum
 from functools import cached_property, partial, singledispatchmethod
@@ -203,9 +203,9 @@ def _module_attributes(module: ModuleType, names: list[str]) -> Iterator[Any]:
     for name in names:
         # After `lazy import rules.fees`, the package has no such attribute until its first use.
         if f"{module.__name__}.{name}" in getattr(sys, "lazy_modules", ()):
-            with suppress(Exception):
-                getattr(module, name)
-    return _named_values(vars(module), names)
+            yield _imported(partial(getattr, module, name))
+        else:
+            yield from _named_values(vars(module), [name])
 
 
 def _named_values(namespace: Mapping[str, Any], names: list[str]) -> Iterator[Any]:
@@ -213,16 +213,16 @@ def _named_values(namespace: Mapping[str, Any], names: list[str]) -> Iterator[An
     for name in names:
         if name in namespace:
             value = namespace[name]
-            yield _imported(value) if isinstance(value, _LAZY_IMPORT) else value
+            yield _imported(value.resolve) if isinstance(value, _LAZY_IMPORT) else value
 
 
-def _imported(lazy_import: Any) -> Any:
+def _imported(resolve: Callable[[], Any]) -> Any:
     try:
-        return lazy_import.resolve()
-    except ModuleNotFoundError:
-        return lazy_import  # An optional package, which the fold cannot use either.
+        return resolve()
+    except ModuleNotFoundError as error:
+        return error.name  # An optional package, which the fold cannot use either.
     except Exception:
-        return uuid4()  # An import cycle. The fold will use code that is not known yet.
+        return uuid4()  # The import may succeed later, with code that is not known yet.
 
 
 def _names(code: CodeType) -> Iterator[str]:

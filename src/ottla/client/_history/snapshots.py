@@ -62,6 +62,7 @@ class Snapshots:
         self._events = events
         self._loader = loader
         self._fold = fold
+        self._fold_digest = b""
         self._every = every
         self._name = snapshot_topic(events.name)
         self._topic: KeyedTopic | None = None
@@ -69,6 +70,7 @@ class Snapshots:
         self._paused_until = 0.0
 
     async def load_state(self, key: bytes) -> LoadedState:
+        self._fold_digest = self._fold.digest  # Before the fold first runs, since it may fill a cache that it names.
         slot = await self._read(key)
         snapshot = None if slot is None or slot.record is None else self._decode(key, slot.record)
         history: History[Any] | None = None
@@ -101,7 +103,7 @@ class Snapshots:
             return None
 
     def _digest(self, key: bytes, version: bytes, state: bytes | None) -> bytes:
-        return digest_of((self._fold.digest, key, version, state)).encode()
+        return digest_of((self._fold_digest, key, version, state)).encode()
 
     async def _read(self, key: bytes) -> _Slot | None:
         if asyncio.get_running_loop().time() < self._paused_until:

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime, time
 from decimal import Decimal
 from enum import Enum
+from functools import cached_property
 from types import NoneType
 from typing import Any, Final
 from uuid import UUID
@@ -43,7 +44,12 @@ class StateFold:
             raise ConfigError(
                 f"state: expected a type that JSON can hold, with defaults for all fields or with `| None`: {error}"
             ) from error
-        self.digest = code_digest((state, fold, first, *inputs))
+        self._code = (state, fold, first, *inputs)
+
+    @cached_property
+    def digest(self) -> bytes:
+        """Taken at its first use, because a store is often made before the rest of its module has run."""
+        return code_digest(self._code)
 
     def initial(self) -> Any:
         """Return the state of a key without events."""

@@ -231,18 +231,50 @@ print(StateFold(int, lambda state, event: state + {call}(), inputs=()).digest)
 
 
 @pytest.mark.slow
-def test_a_helper_counts_although_its_module_imports_the_fold(tmp_path: Path) -> None:
-    (tmp_path / "bank.py").write_text("""__lazy_modules__ = ["rules"]
-from rules import fee
+@pytest.mark.parametrize(
+    ("statement", "call"),
+    [
+        ("from rules.fees import fee", "fee"),
+        ("import rules.fees", "rules.fees.fee"),
+        ("import rules.fees as fees", "fees.fee"),
+        ("from rules import fees", "fees.fee"),
+    ],
+)
+def test_a_helper_counts_although_its_module_imports_the_fold(tmp_path: Path, statement: str, call: str) -> None:
+    (tmp_path / "rules").mkdir()
+    (tmp_path / "bank.py").write_text(f"""__lazy_modules__ = ["rules", "rules.fees"]
+{statement}
 from ottla.client._history.state_fold import StateFold
-print(StateFold(int, lambda state, event: state + fee(), inputs=()).digest)
+FOLD = StateFold(int, lambda state, event: state + {call}(), inputs=())
 """)
 
     def digest(fee: int) -> bytes:
         # Only a lazy import allows the cycle before the definition.
-        parts = [f"def fee():\n    return {fee}\n", "import bank\n"]
-        (tmp_path / "rules.py").write_text("".join(reversed(parts) if sys.version_info >= (3, 15) else parts))
-        return subprocess.check_output([sys.executable, "-B", "-c", "import rules"], cwd=tmp_path)
+        parts = [f"def fee():\n    return {fee}\n", "from bank import FOLD\n"]
+        (tmp_path / "rules" / "fees.py").write_text("".join(reversed(parts) if sys.version_info >= (3, 15) else parts))
+        program = "import rules.fees, bank; print(bank.FOLD.digest)"
+        return subprocess.check_output([sys.executable, "-B", "-c", program], cwd=tmp_path)
+
+    assert digest(1) == digest(1) != digest(2)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
+    ("statement", "call"), [("from rules.fees import fee", "fee"), ("import rules.fees", "rules.fees.fee")]
+)
+def test_no_snapshot_is_trusted_if_a_lazy_import_fails(tmp_path: Path, statement: str, call: str) -> None:
+    """Only a lazy import can fail after the store is made, so before Python 3.15 it succeeds here."""
+    (tmp_path / "rules").mkdir()
+    program = f"""__lazy_modules__ = ["rules", "rules.fees"]
+{statement}
+from ottla.client._history.state_fold import StateFold
+print(StateFold(int, lambda state, event: state + {call}(), inputs=()).digest)
+"""
+
+    def digest(fee: int) -> bytes:
+        failure = "raise OSError('no settings yet')\n" if sys.version_info >= (3, 15) else ""
+        (tmp_path / "rules" / "fees.py").write_text(f"{failure}def fee():\n    return {fee}\n")
+        return subprocess.check_output([sys.executable, "-B", "-c", program], cwd=tmp_path)
 
     assert digest(1) != digest(2)
 
