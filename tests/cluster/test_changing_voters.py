@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import threading
+import time
 from collections.abc import Callable, Iterator
 from pathlib import Path
 
@@ -164,6 +166,56 @@ def test_the_leader_and_a_dead_node_are_decommissioned(make_node: MakeNode, tmp_
         assert voters(admin) == {1, 2}
     assert [broker["node_id"] for broker in ottla.json("cluster", "brokers")] == [1, 2]
     assert read_all(second.bootstrap, "orders", len(values)) == values
+
+
+def test_a_transactional_producer_outlives_the_coordinator_of_its_group(make_node: MakeNode, tmp_path: Path) -> None:
+    """librdkafka waits for ever for a coordinator that has left the cluster without redirecting it (its issue 5511)."""
+    kafka = pytest.importorskip("confluent_kafka", reason="confluent-kafka is not installed")
+    topics = ("offsets.topic", "transaction.state.log")
+    small = {f"{topic}.{count}": "1" for topic in topics for count in ("num.partitions", "replication.factor")}
+    staying, leaving = (make_node(number, **small) for number in (1, 2))
+    staying.start()
+    offsets = TopicPartition("__consumer_offsets", 0)
+    producer = kafka.Producer({"bootstrap.servers": staying.bootstrap, "transactional.id": "copier"})
+    consumer = kafka.Consumer({"bootstrap.servers": staying.bootstrap, "group.id": "copiers"})
+    group = consumer.consumer_group_metadata()
+    consumer.close()
+
+    def commit(offset: int) -> None:
+        producer.list_topics(timeout=SECONDS)  # Any metadata response makes it forget the brokers that have left.
+        producer.begin_transaction()
+        producer.send_offsets_to_transaction([kafka.TopicPartition("orders", 0, offset)], group, SECONDS)
+        producer.commit_transaction(SECONDS)
+
+    with Admin(staying.bootstrap) as admin:
+
+        def wait_coordinator(node_id: int) -> None:
+            wait_until(
+                lambda: list(admin.describe_topics([offsets.topic])[0].partitions[0].replicas) == [node_id],
+                seconds=SECONDS,
+                what=f"the coordinator on node {node_id}",
+            )
+
+        admin.create_topic("orders", partitions=1)
+        producer.init_transactions(SECONDS)
+        commit(1)
+        leaving.start()
+        admin.alter_reassignments({offsets: [2]})
+        wait_coordinator(2)
+        commit(2)
+        command = [*ottla_command(), "cluster", "decommission", "2", "--yes", "-b", staying.bootstrap]
+        decommission = spawn(command, stderr=tmp_path / "decommission")
+        try:
+            wait_coordinator(1)
+            time.sleep(2)  # The pause between two transactions.
+            later = threading.Thread(target=commit, args=(3,), daemon=True)
+            later.start()
+            later.join(SECONDS)
+            assert not later.is_alive()
+            assert decommission.wait(2 * SECONDS) == 0
+        finally:
+            end(decommission)
+        assert admin.group_offsets("copiers")[TopicPartition("orders", 0)].offset == 3
 
 
 def test_configured_voters_become_changeable(tmp_path: Path) -> None:

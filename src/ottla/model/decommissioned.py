@@ -8,6 +8,11 @@ from collections.abc import Iterable
 from typing import Final
 
 KEY_PREFIX: Final = "ottla.decommissioned.node."
+REDIRECT_SECONDS: Final = 10.0
+"""How long a node without replicas keeps running, so that its clients get NOT_COORDINATOR and look for the new one.
+
+librdkafka's ``send_offsets_to_transaction`` waits without a timeout for a coordinator that has left the cluster.
+"""
 
 
 def decommission_key(node_id: int) -> str:

@@ -8,6 +8,7 @@ import asyncio
 from typing import Final
 
 from ottla.broker.kraft.raft_driver import RaftDriver
+from ottla.model.decommissioned import REDIRECT_SECONDS
 
 CHECK_SECONDS: Final = 0.5
 IDLE_SECONDS: Final = 3600.0
@@ -24,8 +25,12 @@ def refuse_if_departed(driver: RaftDriver) -> None:
 
 async def wait_departed(driver: RaftDriver) -> None:
     """Wait until the node has been decommissioned, and can stop."""
-    while not _has_departed(driver):
-        if await driver.loader.wait_until(lambda image: driver.node_id in image.decommissioned, seconds=IDLE_SECONDS):
+    while True:
+        if _has_departed(driver):
+            await asyncio.sleep(REDIRECT_SECONDS)
+            if _has_departed(driver):  # It may have been recommissioned.
+                return
+        elif await driver.loader.wait_until(lambda image: driver.node_id in image.decommissioned, seconds=IDLE_SECONDS):
             # The image does not show the voters, and a search of all partitions is too slow for every commit.
             await asyncio.sleep(CHECK_SECONDS)
 

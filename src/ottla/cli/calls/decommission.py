@@ -15,7 +15,7 @@ from ottla.cli.calls import reassignment_progress
 from ottla.cli.output.printing import count_text, say, size_text
 from ottla.client import Admin, AuthorizationError, ConfigResource, ErrorCode, KafkaError
 from ottla.client._internal import is_retriable
-from ottla.model.decommissioned import decommission_key
+from ottla.model.decommissioned import REDIRECT_SECONDS, decommission_key
 from ottla.operations import reassignment
 from ottla.operations.draining import ALL_BROKERS, CORDONED
 from ottla.operations.errors import OperationError, raise_first
@@ -38,7 +38,7 @@ RETRY_SECONDS: Final = 60.0
 """How long a step may fail. The controller and the brokers that answer change during a decommissioning."""
 REJOIN_SECONDS: Final = 5.0
 """A removed voter with auto-join asks for its vote again within controller.quorum.fetch.timeout.ms, by default 2 s."""
-OWN_STOP_SECONDS: Final = 10.0
+OWN_STOP_SECONDS: Final = REDIRECT_SECONDS + 10.0
 """Ottla stops by itself within this time."""
 CORDON_SINCE: Final = 30
 UNREGISTER_CONTROLLER_SINCE: Final = 33
@@ -201,8 +201,8 @@ class Decommissioning:
 
     def _await_stop(self, node: Member) -> None:
         self._stop_awaited_since = self._stop_awaited_since or time.monotonic()
-        is_overdue = time.monotonic() - self._stop_awaited_since > OWN_STOP_SECONDS
-        if (node.product == "kafka" or is_overdue) and not self._has_asked_to_stop:
+        patience = REDIRECT_SECONDS if node.product == "kafka" else OWN_STOP_SECONDS
+        if time.monotonic() - self._stop_awaited_since > patience and not self._has_asked_to_stop:
             self._has_asked_to_stop = True
             then = "waiting for that" if self._options.wait else "then run this command again"
             say(f"stop node {node.node_id} now, as usual with SIGTERM; {then}")
