@@ -38,12 +38,20 @@ SOURCES = {
 """For each generated module, its asynchronous original below ``ottla.client``."""
 RENAMED = {"__aenter__": "__enter__", "__aexit__": "__exit__"}
 
+_LOAD_STATE = """
+def load_state(BLOCK_PARAMETERS) -> LoadedState:
+    BLOCK_DOCUMENTATION
+    if (fold := self._client._fold) is not None:
+        # It carries out lazy imports. The client's thread would deadlock on a module that the caller imports.
+        _ = fold.digest
+    return self._portal.run(self._client.load_state(BLOCK_ARGUMENTS))
+"""
 OVERRIDES: dict[str, dict[str, str]] = {
     "Producer": PRODUCER,
     "Consumer": CONSUMER,
     "ShareConsumer": SHARE_CONSUMER,
     "Admin": {},
-    "EventStore": {},
+    "EventStore": {"load_state": _LOAD_STATE},
 }
 
 

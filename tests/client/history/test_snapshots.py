@@ -1,7 +1,10 @@
 """States and their snapshots, against a broker. `test_restores.py` has those that a restore or a deletion outdates."""
 
+import subprocess
+import sys
 from collections import defaultdict
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -85,6 +88,19 @@ def test_a_value_counts_although_it_is_defined_after_the_store(bootstrap: str, t
     with new_store(bootstrap, topic) as store:
         store.append("k", [Added(10)] * 3, expected=-1)
     assert [run(1), run(1), run(2)] == [(Total(27), 3), (Total(27), 0), (Total(24), 3)]
+
+
+def test_a_load_during_an_import_carries_out_lazy_imports(bootstrap: str, topic: str, tmp_path: Path) -> None:
+    """Python 3.14 ignores `__lazy_modules__`."""
+    (tmp_path / "rules.py").write_text("import bank\nFEE = 1\n")
+    (tmp_path / "bank.py").write_text(f"""__lazy_modules__ = ["rules"]
+from rules import FEE
+from ottla.client.sync import EventStore
+with EventStore({bootstrap!r}, {topic!r}, state=int, fold=lambda state, event: state + FEE) as store:
+    store.append("k", [b"paid"], expected=-1)
+    print(store.load_state("k").state)
+""")
+    assert subprocess.check_output([sys.executable, "-B", "-c", "import bank"], cwd=tmp_path, timeout=30) == b"1\n"
 
 
 def test_the_pattern_of_a_job_selects_the_events_alone(topic: str, snapshot: ConsumerRecord) -> None:

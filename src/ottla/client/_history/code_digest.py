@@ -7,6 +7,7 @@ changes, which costs one replay.
 """
 
 import dataclasses
+import dis
 import pickle
 import re
 import sys
@@ -40,6 +41,7 @@ _GENERATED: Final = (
     r"_abc_|__annotat|__pydantic_|__msgspec_|__class_vars__|__signature__|__private_attributes__|__slotnames__"
 )
 _NOT_BEHAVIOUR: Final = frozenset({"__doc__", "__module__", "__firstlineno__", "__dict__", "__weakref__"})
+_GLOBAL_LOADS: Final = frozenset({"LOAD_GLOBAL", "LOAD_NAME", "LOAD_FROM_DICT_OR_GLOBALS"})
 PARTS_MAX: Final = 200_000
 """Of the values that have parts. A fold may name a registry or a cache that leads to the whole program."""
 
@@ -186,8 +188,10 @@ def _function_parts(function: FunctionType) -> Iterator[Any]:
     if _is_library(function.__globals__.get("__name__")):
         return
     yield from (function.__code__, function.__defaults__, function.__kwdefaults__)
-    names = list(dict.fromkeys(_names(function.__code__)))
-    used = list(_named_values(function.__globals__, names))
+    blocks = list(_blocks(function.__code__))
+    names = list(dict.fromkeys(name for block in blocks for name in block.co_names))
+    loaded = {step.argval for block in blocks for step in dis.get_instructions(block) if step.opname in _GLOBAL_LOADS}
+    used = list(_named_values(function.__globals__, [name for name in names if name in loaded]))
     for cell in function.__closure__ or ():
         with suppress(ValueError):  # The variable is not assigned yet.
             used.append(cell.cell_contents)
@@ -225,11 +229,12 @@ def _imported(resolve: Callable[[], Any]) -> Any:
         return uuid4()  # The import may succeed later, with code that is not known yet.
 
 
-def _names(code: CodeType) -> Iterator[str]:
-    yield from code.co_names
+def _blocks(code: CodeType) -> Iterator[CodeType]:
+    """Yield the code of a function, and that of the functions and classes inside it."""
+    yield code
     for constant in code.co_consts:
         if isinstance(constant, CodeType):
-            yield from _names(constant)
+            yield from _blocks(constant)
 
 
 def _class_parts(kind: Any) -> Iterator[Any]:

@@ -111,6 +111,9 @@ class EventStore[EventT = Any]:
 
     def load_state(self, key: Any) -> LoadedState:
         """Return the fold of all events of a key, from its snapshot if that is valid. Raises as ``load`` does."""
+        if (fold := self._client._fold) is not None:
+            # It carries out lazy imports. The client's thread would deadlock on a module that the caller imports.
+            _ = fold.digest
         return self._portal.run(self._client.load_state(key))
 
     def append[VersionT: (int, str)](

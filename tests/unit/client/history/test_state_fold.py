@@ -161,6 +161,10 @@ def test_each_change_of_behaviour_changes_the_digest(monkeypatch: pytest.MonkeyP
     assert [old for old, new in CHANGES if digest_of(PROGRAM.replace(old, new), monkeypatch) == digest] == []
 
 
+def test_a_variable_does_not_count_for_having_the_name_of_a_field(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert digest_of("balance = 1" + PROGRAM, monkeypatch) == digest_of("balance = 2" + PROGRAM, monkeypatch)
+
+
 def digest_with(constant: str, monkeypatch: pytest.MonkeyPatch) -> bytes:
     program = f"""
 import argparse, array, collections, ipaddress, logging, operator, queue, random, re, statistics, string, struct
