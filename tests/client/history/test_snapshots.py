@@ -90,6 +90,22 @@ def test_a_value_counts_although_it_is_defined_after_the_store(bootstrap: str, t
     assert [run(1), run(1), run(2)] == [(Total(27), 3), (Total(27), 0), (Total(24), 3)]
 
 
+def test_a_value_counts_although_it_is_defined_after_the_first_load(bootstrap: str, topic: str) -> None:
+    def run(fee: int) -> tuple[Any, int]:
+        def charge(state: Total, event: Added) -> Total:
+            return add(state, Added(event.amount - defined_later))
+
+        with new_store(bootstrap, topic, fold=charge) as store:
+            store.load_state("without events")
+            defined_later = fee
+            result = store.load_state("k")
+        return result.state, result.replayed
+
+    with new_store(bootstrap, topic) as store:
+        store.append("k", [Added(10)] * 3, expected=-1)
+    assert [run(1), run(1), run(2)] == [(Total(27), 3), (Total(27), 0), (Total(24), 3)]
+
+
 def test_a_load_during_an_import_carries_out_lazy_imports(bootstrap: str, topic: str, tmp_path: Path) -> None:
     """Python 3.14 ignores `__lazy_modules__`."""
     (tmp_path / "rules.py").write_text("import bank\nFEE = 1\n")

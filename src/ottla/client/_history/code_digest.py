@@ -15,11 +15,19 @@ import types
 from annotationlib import Format, get_annotations
 from collections import defaultdict, deque
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import suppress
 from enum import Enum
 from functools import cached_property, partial, singledispatchmethod
 from pathlib import PurePath
-from types import BuiltinMethodType, CodeType, FunctionType, MethodType, MethodWrapperType, ModuleType, SimpleNamespace
+from types import (
+    BuiltinMethodType,
+    CellType,
+    CodeType,
+    FunctionType,
+    MethodType,
+    MethodWrapperType,
+    ModuleType,
+    SimpleNamespace,
+)
 from typing import Any, Final, ForwardRef, TypeAliasType, get_args, get_origin, get_type_hints
 from uuid import uuid4
 
@@ -46,17 +54,36 @@ PARTS_MAX: Final = 200_000
 """Of the values that have parts. A fold may name a registry or a cache that leads to the whole program."""
 
 
-def code_digest(root: Any) -> bytes:
+class _Undefined(Struct, frozen=True):
+    """Variables that the code names, but that have no value yet: their module or function may still be running."""
+
+    names: list[str]
+    is_any_defined: Callable[[], bool]
+
+
+class CodeDigest(Struct, frozen=True):
+    value: bytes
+    undefined: list[_Undefined] = []
+
+    def is_outdated(self) -> bool:
+        """Return True if a variable that the code names has been defined since the digest was taken."""
+        return any(variables.is_any_defined() for variables in self.undefined)
+
+
+def code_digest(root: Any) -> CodeDigest:
     """Return the digest of a value and of all that it refers to; a random one if that is too much."""
     texts: list[bytes] = []
     numbers: dict[int, int] = {}
     alive = []  # So that no id is used twice.
+    undefined = []
     stack = [root]
     opened = 0
     while stack:
         if opened > PARTS_MAX:
-            return uuid4().hex.encode()  # A digest of the beginning would miss changes in the rest.
+            return CodeDigest(uuid4().hex.encode())  # A digest of the beginning would miss changes in the rest.
         value = stack.pop()
+        if type(value) is _Undefined:
+            undefined.append(value)
         if _may_refer_to_itself(type(value)):
             if id(value) in numbers:
                 texts.append(b"@%d" % numbers[id(value)])
@@ -72,7 +99,7 @@ def code_digest(root: Any) -> bytes:
         if parts:
             opened += 1
             stack += reversed(parts)
-    return digest_of(texts).encode()
+    return CodeDigest(digest_of(texts).encode(), undefined)
 
 
 def _may_refer_to_itself(kind: type) -> bool:
@@ -87,6 +114,8 @@ def _may_refer_to_itself(kind: type) -> bool:
 def _describe(value: Any) -> tuple[str, list[Any]]:
     """Return the text of a value without its parts, and the parts."""
     kind = type(value)
+    if kind is _Undefined:
+        return f"undefined {value.names}", []
     if isinstance(value, CodeType):
         return f"{value.co_code.hex()} {value.co_exceptiontable.hex()} {value.co_names}", list(value.co_consts)
     if isinstance(value, FunctionType):
@@ -192,9 +221,8 @@ def _function_parts(function: FunctionType) -> Iterator[Any]:
     names = list(dict.fromkeys(name for block in blocks for name in block.co_names))
     loaded = {step.argval for block in blocks for step in dis.get_instructions(block) if step.opname in _GLOBAL_LOADS}
     used = list(_named_values(function.__globals__, [name for name in names if name in loaded]))
-    for cell in function.__closure__ or ():
-        with suppress(ValueError):  # The variable is not assigned yet.
-            used.append(cell.cell_contents)
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        used.append(cell.cell_contents if _is_assigned(cell) else _Undefined([name], partial(_is_assigned, cell)))
     modules = set()
     for value in used:  # It grows by the attributes of modules, as in `rules.fees.monthly`.
         if isinstance(value, ModuleType) and not _is_library(value.__name__) and value not in modules:
@@ -203,17 +231,27 @@ def _function_parts(function: FunctionType) -> Iterator[Any]:
         yield value
 
 
+def _is_assigned(cell: CellType) -> bool:
+    try:
+        _ = cell.cell_contents
+    except ValueError:
+        return False
+    return True
+
+
 def _module_attributes(module: ModuleType, names: list[str]) -> Iterator[Any]:
-    for name in names:
-        # After `lazy import rules.fees`, the package has no such attribute until its first use.
-        if f"{module.__name__}.{name}" in getattr(sys, "lazy_modules", ()):
-            yield _imported(partial(getattr, module, name))
-        else:
-            yield from _named_values(vars(module), [name])
+    # After `lazy import rules.fees`, the package has no such attribute until its first use.
+    lazy = [name for name in names if f"{module.__name__}.{name}" in getattr(sys, "lazy_modules", ())]
+    for name in lazy:
+        value = _imported(partial(getattr, module, name))
+        if name not in vars(module):
+            yield value
+    yield from _named_values(vars(module), names)
 
 
-def _named_values(namespace: Mapping[str, Any], names: list[str]) -> Iterator[Any]:
-    """Yield the values of the names that exist."""
+def _named_values(namespace: dict[str, Any], names: list[str]) -> Iterator[Any]:
+    if missing := [name for name in names if name not in namespace]:
+        yield _Undefined(missing, lambda: not namespace.keys().isdisjoint(missing))
     for name in names:
         if name in namespace:
             value = namespace[name]

@@ -48,6 +48,10 @@ def snapshot_topic(topic: str) -> str:
     return topic + SNAPSHOTS_SUFFIX
 
 
+def _digest(code: bytes, key: bytes, version: bytes, state: bytes | None) -> bytes:
+    return digest_of((code, key, version, state)).encode()
+
+
 class _Slot(Struct, frozen=True, kw_only=True):
     """The latest record of a key in the snapshot topic."""
 
@@ -62,7 +66,6 @@ class Snapshots:
         self._events = events
         self._loader = loader
         self._fold = fold
-        self._fold_digest = b""
         self._every = every
         self._name = snapshot_topic(events.name)
         self._topic: KeyedTopic | None = None
@@ -70,9 +73,9 @@ class Snapshots:
         self._paused_until = 0.0
 
     async def load_state(self, key: bytes) -> LoadedState:
-        self._fold_digest = self._fold.digest  # Before the fold first runs, since it may fill a cache that it names.
+        code = self._fold.digest  # Before the fold first runs, since it may fill a cache that it names.
         slot = await self._read(key)
-        snapshot = None if slot is None or slot.record is None else self._decode(key, slot.record)
+        snapshot = None if slot is None or slot.record is None else self._decode(code, key, slot.record)
         history: History[Any] | None = None
         if snapshot is not None:
             version, state = snapshot
@@ -84,7 +87,7 @@ class Snapshots:
             state = self._fold.initial()
         state = self._fold.apply(state, history.events)
         if slot is not None and (is_outdated or len(history.events) >= self._every):
-            await self._write(slot, key, history.version_id, state)
+            await self._write(slot, code, key, history.version_id, state)
         return LoadedState(
             state=state,
             version=history.version,
@@ -93,17 +96,14 @@ class Snapshots:
             pending=history.pending,
         )
 
-    def _decode(self, key: bytes, record: ConsumerRecord) -> tuple[Version, Any] | None:
+    def _decode(self, code: bytes, key: bytes, record: ConsumerRecord) -> tuple[Version, Any] | None:
         version = header_value(record.headers, VERSION_HEADER)
-        if version is None or header_value(record.headers, DIGEST_HEADER) != self._digest(key, version, record.value):
+        if version is None or header_value(record.headers, DIGEST_HEADER) != _digest(code, key, version, record.value):
             return None
         try:
             return Version.parse(version.decode()), self._fold.deserialize(record.value or b"")
         except Exception:
             return None
-
-    def _digest(self, key: bytes, version: bytes, state: bytes | None) -> bytes:
-        return digest_of((self._fold_digest, key, version, state)).encode()
 
     async def _read(self, key: bytes) -> _Slot | None:
         if asyncio.get_running_loop().time() < self._paused_until:
@@ -118,7 +118,7 @@ class Snapshots:
             return None
         return _Slot(topic=topic, record=record)
 
-    async def _write(self, slot: _Slot, key: bytes, version_id: str, state: Any) -> None:
+    async def _write(self, slot: _Slot, code: bytes, key: bytes, version_id: str, state: Any) -> None:
         try:
             value = self._fold.serialize(state)
         except ValueError as error:
@@ -128,7 +128,7 @@ class Snapshots:
         expected = NO_RECORD if slot.record is None else slot.record.offset
         headers = (
             (VERSION_HEADER, text),
-            (DIGEST_HEADER, self._digest(key, text, value)),
+            (DIGEST_HEADER, _digest(code, key, text, value)),
             (EXPECTED_OFFSET, b"%d" % expected),
         )
         try:

@@ -9,7 +9,6 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime, time
 from decimal import Decimal
 from enum import Enum
-from functools import cached_property
 from types import NoneType
 from typing import Any, Final
 from uuid import UUID
@@ -17,7 +16,7 @@ from uuid import UUID
 from msgspec import Struct
 
 from ottla.client._errors import ConfigError
-from ottla.client._history.code_digest import code_digest
+from ottla.client._history.code_digest import CodeDigest, code_digest
 from ottla.model.event_classes import members_of, unaliased
 from ottla.model.models import is_model, json_decoder_of, json_encode
 
@@ -45,11 +44,17 @@ class StateFold:
                 f"state: expected a type that JSON can hold, with defaults for all fields or with `| None`: {error}"
             ) from error
         self._code = (state, fold, first, *inputs)
+        self._digest: CodeDigest | None = None
 
-    @cached_property
+    @property
     def digest(self) -> bytes:
-        """Taken at its first use, because a store is often made before the rest of its module has run."""
-        return code_digest(self._code)
+        """Taken at its first use, and again if that was before the rest of the fold's modules had run.
+
+        Otherwise it stays, since the fold may fill a cache that it names.
+        """
+        while self._digest is None or self._digest.is_outdated():  # A lazy import during the walk defines names too.
+            self._digest = code_digest(self._code)
+        return self._digest.value
 
     def initial(self) -> Any:
         """Return the state of a key without events."""

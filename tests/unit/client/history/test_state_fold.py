@@ -264,6 +264,48 @@ FOLD = StateFold(int, lambda state, event: state + {call}(), inputs=())
 
 @pytest.mark.slow
 @pytest.mark.parametrize(
+    ("statement", "call"),
+    [
+        ("import rules.fees", "rules.fees.fee"),
+        ("import rules.fees as fees", "fees.fee"),
+        ("from rules import fees", "fees.fee"),
+    ],
+)
+def test_a_helper_counts_although_the_first_load_is_in_its_import(tmp_path: Path, statement: str, call: str) -> None:
+    (tmp_path / "rules").mkdir()
+    (tmp_path / "bank.py").write_text(f"""{statement}
+from ottla.client._history.state_fold import StateFold
+FOLD = StateFold(int, lambda state, event: state + {call}(), inputs=())
+FOLD.digest
+""")
+
+    def digest(fee: int) -> bytes:
+        (tmp_path / "rules" / "fees.py").write_text(f"import bank\ndef fee():\n    return {fee}\n")
+        program = "import rules.fees, bank; print(bank.FOLD.digest)"
+        return subprocess.check_output([sys.executable, "-B", "-c", program], cwd=tmp_path)
+
+    assert digest(1) == digest(1) != digest(2)
+
+
+@pytest.mark.parametrize("name", ["fee", "round"])
+def test_the_digest_is_taken_again_only_when_a_name_gets_defined(name: str) -> None:
+    def digests(fee: int) -> list[bytes]:
+        module: dict[str, Any] = {"__name__": "bank", "cache": {}}
+        exec(f"def fold(state, event): return state + cache.setdefault(event, {name}(event))", module)
+        fold = StateFold(int, module["fold"], inputs=())
+        found = [fold.digest]
+        exec(f"def {name}(event): return {fee}", module)
+        found.append(fold.digest)
+        assert fold.apply(0, [7]) == fee
+        return [*found, fold.digest]
+
+    before, defined, after_folding = digests(1)
+    assert before != defined == after_folding
+    assert digests(1)[1] == defined != digests(2)[1]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize(
     ("statement", "call"), [("from rules.fees import fee", "fee"), ("import rules.fees", "rules.fees.fee")]
 )
 def test_no_snapshot_is_trusted_if_a_lazy_import_fails(tmp_path: Path, statement: str, call: str) -> None:
