@@ -215,6 +215,7 @@ def test_a_transactional_producer_outlives_the_coordinator_of_its_group(make_nod
             assert decommission.wait(2 * SECONDS) == 0
         finally:
             end(decommission)
+        assert (tmp_path / "decommission").read_text().count("node 2 redirects its clients for 10 s") == 1
         assert admin.group_offsets("copiers")[TopicPartition("orders", 0)].offset == 3
 
 
