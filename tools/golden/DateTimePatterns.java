@@ -13,7 +13,8 @@ import java.util.Locale;
 
 /**
  * Fills in the last column of tests/data/golden/datetime_patterns.tsv. The others are "format" or "parse", a pattern, a time zone,
- * and epoch milliseconds or a text. Parsing takes an absent date as 1970-01-01 and an absent time as midnight. Run with Java 17:
+ * and epoch milliseconds or a text. Parsing takes an absent date as 1970-01-01 and an absent time as midnight.
+ * The rows with zone names (z, v) are those of Java 17, as is zone_names.tsv: later versions refuse names that stored queries parse.
  *
  *   cut -f1-4 datetime_patterns.tsv | java tools/golden/DateTimePatterns.java
  */

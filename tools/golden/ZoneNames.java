@@ -13,6 +13,7 @@ import java.util.TreeSet;
 /**
  * Prints the English names of time zones, one line for the zones that share them. The columns are six names (short, then long;
  * each standard, daylight saving, generic), the zones that Java parses the three short and three long names as, and the zones.
+ * Run it with Java 17: later versions refuse or reassign names that stored queries parse, such as BRT and IT.
  *
  *   java tools/golden/ZoneNames.java > src/ottla/formats/java/datetimes/zone_names.tsv
  */

@@ -55,7 +55,7 @@ DATE_FIELDS: Final[Mapping[str, Field]] = {
     "W": Field("week of the month", 0, 6, lambda days: week_number(days, days - civil_date(days)[2] + 1)),
     "D": Field("day of the year", 1, 366, lambda days: days - epoch_day(civil_date(days)[0]) + 1),
     "d": Field("day of the month", 1, 31, lambda days: civil_date(days)[2]),
-    "F": Field("aligned day of the week", 1, 7, lambda days: (civil_date(days)[2] - 1) % 7 + 1),
+    "F": Field("aligned week of the month", 1, 5, lambda days: (civil_date(days)[2] - 1) // 7 + 1),
     "E": Field("day of the week", 1, 7, lambda days: days_since_sunday(days) + 1),
     "g": Field("modified Julian day", -365 * _YEAR_MAX, 365 * _YEAR_MAX, lambda days: days + _MODIFIED_JULIAN_EPOCH),
 }
@@ -142,6 +142,9 @@ def _date_of_some_fields(parsed: Parsed) -> tuple[str, int | None]:
             return "", epoch_day(parsed["u"]) + parsed["D"] - 1
         if parsed.keys() >= {"M", "W", "E"}:
             return "uyMW", _day_of_week(parsed["E"], parsed["W"], epoch_day(parsed["u"], parsed["M"]))
+        if parsed.keys() >= {"M", "F", "E"}:
+            week = epoch_day(parsed["u"], parsed["M"]) + 7 * (parsed["F"] - 1)
+            return "uyMF", week + (parsed["E"] - 1 - days_since_sunday(week)) % 7
     if parsed.keys() >= {"Y", "w", "E"}:
         days = _day_of_week(parsed["E"], parsed["w"], epoch_day(parsed["Y"]))
         return "w", days if week_based_year(days) == parsed["Y"] else days - 7
