@@ -113,10 +113,7 @@ KEY_STORES = {
     "PKCS12 with an empty password": keystore("bob-empty-password.p12", ""),
     "PKCS12 with a password outside ASCII": keystore("bob-umlaut.p12", "geheimnisträger"),
 }
-USABLE_ONLY_IN_OTTLA = {
-    *("bob-unencrypted.p12", "JKS with only a key password", "PKCS12 with a wrong key password"),
-    "PKCS12 with a password outside ASCII",
-}
+USABLE_ONLY_IN_OTTLA = {"bob-unencrypted.p12", "JKS with only a key password", "PKCS12 with a wrong key password"}
 
 
 @pytest.fixture(scope="module")

@@ -19,7 +19,6 @@ import oracle
 from harness.recordings import Recording, fingerprint
 from ottla.connect.api import DataType, SinkRecord, SourceRecord, array_of
 from ottla.connect.transforms import PREDICATES, TRANSFORMS
-from ottla.formats.java.numbers import shortest_float32
 from ottla.formats.types.connect_json import to_envelope_schema
 from ottla.formats.types.json_values import JsonStyle, json_writer, schemaless_json
 from ottla.formats.values.json_numbers import encode_json
@@ -30,8 +29,8 @@ INVALID = "invalid"
 """Java's result does not match its own schema, so that no converter could write it."""
 _STYLE = JsonStyle(entries_as_pairs=True)
 _SOURCE = Path(__file__).with_name("ConnectOracle.java")
-_OBJECT_ADDRESS = re.compile(r"(?<=\[B)@[0-9a-f]+")
-"""Java prints a byte array as its identity, which differs from run to run."""
+_OBJECT_ADDRESS = re.compile(r"(?:(?<=\[B)|(?<=Spec))@[0-9a-f]+")
+"""Java prints a byte array or an `InsertionSpec` as its identity, which differs from run to run."""
 
 
 class ConnectOracle:
@@ -137,9 +136,4 @@ def _decoded(described: dict[str, Any]) -> dict[str, Any]:
 
 
 def _loaded(envelope: str | None) -> Any:
-    def number(text: str) -> float:
-        # Before version 19, Java prints some large floats with a digit or two more than they need.
-        is_large_float = abs(float(text)) > 2**24 and float(f"{float(text):.9g}") == float(text)
-        return shortest_float32(float(text)) if is_large_float else float(text)
-
-    return json.loads(envelope or "null", parse_float=number)
+    return json.loads(envelope or "null")
