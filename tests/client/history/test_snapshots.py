@@ -1,5 +1,6 @@
 """States and their snapshots, against a broker. `test_restores.py` has those that a restore or a deletion outdates."""
 
+import asyncio
 import subprocess
 import sys
 from collections import defaultdict
@@ -9,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from ottla import client
 from ottla.client import ConsumerRecord, DeserializationError
 from ottla.client._history.loader import Loader
 from ottla.client.sync import Admin, EventStore, Producer
@@ -104,6 +106,22 @@ def test_a_value_counts_although_it_is_defined_after_the_first_load(bootstrap: s
     with new_store(bootstrap, topic) as store:
         store.append("k", [Added(10)] * 3, expected=-1)
     assert [run(1), run(1), run(2)] == [(Total(27), 3), (Total(27), 0), (Total(24), 3)]
+
+
+def test_a_value_counts_although_it_is_defined_during_a_load(bootstrap: str, topic: str) -> None:
+    async def run(fee: int) -> Any:
+        def charge(state: Total, event: Added) -> Total:
+            return add(state, Added(event.amount - defined_later))
+
+        async with client.EventStore(bootstrap, topic, Added, state=Total, fold=charge, snapshot_every=3) as store:
+            load = asyncio.create_task(store.load_state("k"))
+            await asyncio.sleep(0)
+            defined_later = fee
+            return (await load).state
+
+    with new_store(bootstrap, topic) as store:
+        store.append("k", [Added(10)] * 3, expected=-1)
+    assert [asyncio.run(run(fee)) for fee in (1, 2)] == [Total(27), Total(24)]
 
 
 def test_a_load_during_an_import_carries_out_lazy_imports(bootstrap: str, topic: str, tmp_path: Path) -> None:

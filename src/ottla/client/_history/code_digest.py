@@ -246,6 +246,8 @@ def _module_attributes(module: ModuleType, names: list[str]) -> Iterator[Any]:
         value = _imported(partial(getattr, module, name))
         if name not in vars(module):
             yield value
+    if "__getattr__" in vars(module) and not getattr(module.__spec__, "_initializing", False):
+        names = [name for name in names if name in vars(module)]  # The fold's first run would define the others.
     yield from _named_values(vars(module), names)
 
 
@@ -279,10 +281,13 @@ def _class_parts(kind: Any) -> Iterator[Any]:
     yield kind.__bases__
     try:
         yield get_type_hints(kind, include_extras=True)
-    except Exception:
+    except Exception as error:
         # The first form has the types that exist, and the second the whole text of the other annotations.
         own = [base for base in kind.__mro__ if not _is_library(base.__module__)]
         yield [get_annotations(base, format=form) for base in own for form in (Format.FORWARDREF, Format.STRING)]
+        if isinstance(error, NameError) and error.name:
+            for module in filter(None, (sys.modules.get(base.__module__) for base in own)):
+                yield from _named_values(vars(module), [error.name])
     yield upgrades_of(kind)
     if is_model(kind):
         for name, field in kind.model_fields.items():

@@ -85,8 +85,9 @@ class Snapshots:
         if history is None:
             history = await self._loader.load(key, NEW_KEY)
             state = self._fold.initial()
+        is_same_code = self._fold.has_digest(code)  # A name may have been defined while the load waited.
         state = self._fold.apply(state, history.events)
-        if slot is not None and (is_outdated or len(history.events) >= self._every):
+        if slot is not None and is_same_code and (is_outdated or len(history.events) >= self._every):
             await self._write(slot, code, key, history.version_id, state)
         return LoadedState(
             state=state,

@@ -56,6 +56,10 @@ class StateFold:
             self._digest = code_digest(self._code)
         return self._digest.value
 
+    def has_digest(self, digest: bytes) -> bool:
+        """Return True if a value of ``digest`` still holds, without taking a new one."""
+        return self._digest is not None and self._digest.value == digest and not self._digest.is_outdated()
+
     def initial(self) -> Any:
         """Return the state of a key without events."""
         return None if self._allows_none else self._kind()

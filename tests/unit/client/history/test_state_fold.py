@@ -304,6 +304,28 @@ def test_the_digest_is_taken_again_only_when_a_name_gets_defined(name: str) -> N
     assert digests(1)[1] == defined != digests(2)[1]
 
 
+def test_a_class_counts_although_an_annotation_names_it_before_it_is_defined(monkeypatch: pytest.MonkeyPatch) -> None:
+    def digest(fee: int) -> bytes:
+        monkeypatch.setitem(sys.modules, "bank", bank := ModuleType("bank"))
+        exec("class Order:\n    line: Line\ndef fold(state, event): return Order", vars(bank))
+        fold = StateFold(int, bank.fold, inputs=())
+        _ = fold.digest
+        exec(f"class Line:\n    fee: int = {fee}", vars(bank))
+        return fold.digest
+
+    assert digest(1) == digest(1) != digest(2)
+
+
+def test_the_digest_stays_when_a_package_defines_an_attribute_at_its_first_use() -> None:
+    """As numpy does with its submodules."""
+    package = ModuleType("numbers_package")
+    exec("def __getattr__(name): return globals().setdefault(name, 5)", vars(package))
+    fold = StateFold(int, lambda state, event: state + package.fee, inputs=())
+    before = fold.digest
+    assert fold.apply(0, [None]) == 5
+    assert fold.digest == before
+
+
 @pytest.mark.slow
 @pytest.mark.parametrize(
     ("statement", "call"), [("from rules.fees import fee", "fee"), ("import rules.fees", "rules.fees.fee")]
