@@ -202,7 +202,8 @@ class Decommissioning:
     def _await_stop(self, node: Member) -> None:
         if self._stop_awaited_since is None:
             self._stop_awaited_since = time.monotonic()
-            say(f"node {node.node_id} redirects its clients for {REDIRECT_SECONDS:g} s")
+            if node.is_running and node.broker is not None:
+                say(f"node {node.node_id} redirects its clients for {REDIRECT_SECONDS:g} s")
         patience = REDIRECT_SECONDS if node.product == "kafka" else OWN_STOP_SECONDS
         if time.monotonic() - self._stop_awaited_since > patience and not self._has_asked_to_stop:
             self._has_asked_to_stop = True
