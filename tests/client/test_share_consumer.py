@@ -10,7 +10,7 @@ import sys
 import threading
 from collections import Counter, defaultdict
 from collections.abc import Awaitable, Callable, Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, wait
 from contextlib import AsyncExitStack, suppress
 from itertools import islice
 from typing import Any
@@ -35,6 +35,7 @@ from ottla.client import (
 )
 from ottla.client._share import worker
 from ottla.client._share.dead_letters import DeadLetters
+from ottla.testing import KafkaBroker
 
 Run = Callable[[Awaitable[Any]], Any]
 DELIVERY_LIMIT = 5
@@ -355,6 +356,31 @@ def test_a_worker_skips_aborted_jobs_unless_its_group_asks_for_them(
     with queue.blocking_consumer() as consumer:
         consumer.run(handle, concurrency=1)
     assert done == expected
+
+
+@pytest.mark.parametrize(("fault", "dead_letters"), [("outage", None), ("outage", "dlq.jobs"), ("pause", None)])
+def test_a_run_that_begins_in_an_outage_waits_and_skips_aborted_jobs(fault: str, dead_letters: str | None) -> None:
+    done = []
+
+    def handle(record: Any) -> None:
+        done.append(record.value)
+        if record.value == 1:
+            consumer.stop()
+
+    with KafkaBroker() as broker, ThreadPoolExecutor(1) as threads:
+        queue = WorkQueue(broker.bootstrap_servers)
+        producer = sync.Producer(broker.bootstrap_servers, transactional_id="shop")
+        with producer, suppress(LookupError), producer.transaction():
+            producer.send(queue.topic, b"0")
+            producer.flush()
+            raise LookupError
+        queue.send([1])
+        with queue.blocking_consumer(request_timeout_ms=2000, default_api_timeout_ms=2000) as consumer:
+            with getattr(broker, fault)():
+                working = threads.submit(consumer.run, handle, concurrency=1, dead_letter_topic=dead_letters)
+                wait([working], timeout=3)
+            working.result(timeout=60)
+    assert done == [1]
 
 
 def test_a_worker_with_a_failed_job_gets_its_share_of_a_trickle(

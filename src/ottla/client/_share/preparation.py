@@ -80,12 +80,16 @@ async def _brokers_have(cluster: Cluster, group_id: str, wanted: Mapping[str, st
 
 
 async def skip_aborted_jobs(cluster: Cluster, settings: ShareSettings) -> None:
-    """Make a group without an isolation level ``read_committed``, if this user may change its settings."""
+    """Make a group without an isolation level ``read_committed``, if this user may change its settings.
+
+    Raises ``ConnectionError`` and ``TimeoutError``.
+    """
     try:
-        async with asyncio.timeout(ADVICE_SECONDS):
-            if not await _is_set(cluster, settings.group_id, ISOLATION):
-                await configure_group(cluster, settings, {ISOLATION: "read_committed"})
-    except (TimeoutError, ConnectionError, KafkaError) as error:
+        if not await _is_set(cluster, settings.group_id, ISOLATION):
+            await configure_group(cluster, settings, {ISOLATION: "read_committed"})
+    except ConnectionError, TimeoutError:
+        raise
+    except KafkaError as error:
         logger.info("share group %s: cannot make sure that %s is set: %s", settings.group_id, ISOLATION, error)
 
 

@@ -15,6 +15,7 @@ from typing import Any, Final
 from msgspec import Struct
 from msgspec.structs import replace
 
+from ottla.client._cluster.retry import request_backoff
 from ottla.client._consumer.decode import DeserializationError, SchemaUnavailableError
 from ottla.client._errors import KafkaTimeoutError
 from ottla.client._share.dead_letters import DeadLetters
@@ -128,10 +129,23 @@ class Worker:
             preparing.result()
 
     async def _prepare(self) -> None:
-        await self._dead_letters.prepare()
-        await skip_aborted_jobs(self._fetcher.cluster, self._fetcher.settings)
-        await self._read_limits()
-        self._schedule.sees_all_partitions = not self._fetcher.cluster.is_connected_to_other_brokers()
+        """Set up the dead-letter topic and the group. Like the work itself, this waits for an outage to end."""
+        cluster = self._fetcher.cluster
+        backoff = request_backoff(cluster.rng, initial=0.1)
+        while True:
+            try:
+                await self._dead_letters.prepare()
+                await skip_aborted_jobs(cluster, self._fetcher.settings)
+                await self._read_limits()
+                await cluster.refresh([])  # Only an open connection tells whose brokers these are.
+                break
+            except ConnectionError:
+                pass  # The cluster logs it.
+            except TimeoutError as error:
+                self._log.start_delayed(error)
+            await cluster.pause(backoff.next_seconds())
+            self._fetcher.raise_errors()
+        self._schedule.sees_all_partitions = not cluster.is_connected_to_other_brokers()
 
     async def _work(self) -> None:
         fetcher = self._fetcher

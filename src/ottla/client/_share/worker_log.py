@@ -16,6 +16,9 @@ class WorkerLog:
         self._last_failure = ""
         self._outage_began_at: float | None = None
 
+    def start_delayed(self, error: TimeoutError) -> None:
+        self._log(logging.WARNING, "the worker takes no jobs yet, and tries again: %s", str(error) or "timed out")
+
     def failed(
         self, job: Job, error: BaseException, verdict: Verdict, limits: Limits, *, now: float, is_first: bool
     ) -> None:
