@@ -281,13 +281,10 @@ def _class_parts(kind: Any) -> Iterator[Any]:
     yield kind.__bases__
     try:
         yield get_type_hints(kind, include_extras=True)
-    except Exception as error:
-        # The first form has the types that exist, and the second the whole text of the other annotations.
-        own = [base for base in kind.__mro__ if not _is_library(base.__module__)]
-        yield [get_annotations(base, format=form) for base in own for form in (Format.FORWARDREF, Format.STRING)]
-        if isinstance(error, NameError) and error.name:
-            for module in filter(None, (sys.modules.get(base.__module__) for base in own)):
-                yield from _named_values(vars(module), [error.name])
+    except Exception:
+        for base in kind.__mro__:
+            if not _is_library(base.__module__):
+                yield from _unresolved_annotations(base)
     yield upgrades_of(kind)
     if is_model(kind):
         for name, field in kind.model_fields.items():
@@ -301,6 +298,14 @@ def _class_parts(kind: Any) -> Iterator[Any]:
         is_cache = issubclass(kind, Enum) and name == "_value2member_map_"
         if name not in _NOT_BEHAVIOUR and not is_cache and not re.match(_GENERATED, name):
             yield name, member
+
+
+def _unresolved_annotations(kind: type) -> Iterator[Any]:
+    """Yield the types that exist, the text of all annotations, and what their names mean in the class's module."""
+    texts = get_annotations(kind, format=Format.STRING)
+    yield get_annotations(kind, format=Format.FORWARDREF), texts
+    if (module := sys.modules.get(kind.__module__)) is not None:
+        yield from _named_values(vars(module), re.findall(r"[^\W\d]\w*", " ".join(texts.values())))
 
 
 def _is_library(module: str | None) -> bool:

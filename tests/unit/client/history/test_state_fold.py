@@ -304,10 +304,13 @@ def test_the_digest_is_taken_again_only_when_a_name_gets_defined(name: str) -> N
     assert digests(1)[1] == defined != digests(2)[1]
 
 
-def test_a_class_counts_although_an_annotation_names_it_before_it_is_defined(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("fields", ["line: Line", "price: Unknown; line: Line", "line: 'Line'; price: 'Unknown'"])
+def test_a_class_counts_although_only_an_earlier_annotation_names_it(
+    monkeypatch: pytest.MonkeyPatch, fields: str
+) -> None:
     def digest(fee: int) -> bytes:
         monkeypatch.setitem(sys.modules, "bank", bank := ModuleType("bank"))
-        exec("class Order:\n    line: Line\ndef fold(state, event): return Order", vars(bank))
+        exec(f"class Order: {fields}\ndef fold(state, event): return Order", vars(bank))
         fold = StateFold(int, bank.fold, inputs=())
         _ = fold.digest
         exec(f"class Line:\n    fee: int = {fee}", vars(bank))
