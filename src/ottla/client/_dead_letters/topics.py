@@ -144,7 +144,10 @@ async def configure_broker(cluster: Cluster, group_id: str, name: str, *, valida
 
 
 async def register(cluster: Cluster, group_id: str, name: str) -> None:
-    """Make ``topics_of`` return a topic that the group's settings do not name. A failure is only logged."""
+    """Make ``topics_of`` return a topic that the group's settings do not name.
+
+    Raises ``ConnectionError``. Any other failure is only logged.
+    """
     progress = progress_group(group_id)
     first = TopicPartition(name, 0)
     try:
@@ -153,7 +156,9 @@ async def register(cluster: Cluster, group_id: str, name: str) -> None:
         if not committed and await may_write(cluster, name) is not None:
             start = only(await list_offsets(cluster, {first: "earliest"}, read_committed=False), first).offset
             only(await alter_group_offsets(cluster, progress, {first: start}, PROGRESS_RETENTION_MS), first)
-    except (ConnectionError, KafkaError) as error:
+    except ConnectionError:
+        raise
+    except KafkaError as error:
         logger.warning(
             "share group %(group)s: health checks do not see the dead letters in %(topic)s, and `ottla dead-letters` "
             "needs --topic: %(error)s. This client's user needs Read on Group:%(progress)s and on Topic:%(topic)s",

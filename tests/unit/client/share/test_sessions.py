@@ -21,6 +21,7 @@ from ottla.client import (
     TopicPartition,
     UnsupportedError,
 )
+from ottla.client._dead_letters import topics
 from ottla.client._share import worker
 from ottla.client._share.ledger import AckType
 from ottla.wire.apis import ApiKey
@@ -427,6 +428,27 @@ async def test_a_stop_does_not_wait_for_the_requests_of_the_start() -> None:
         await working
     assert done
     assert not brokers.acquired
+
+
+async def test_an_outage_repeats_the_registration_of_the_dead_letter_topic(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Other brokers than Ottla's keep the topic's name in a group of its own."""
+    lookups = []
+
+    async def fail_once(*_: object, **__: object) -> dict[TopicPartition, int]:
+        lookups.append(FIRST)
+        if len(lookups) == 1:
+            raise ConnectionRefusedError
+        return {FIRST: 0}
+
+    async def handle(_: Any) -> None:
+        consumer.stop()
+
+    monkeypatch.setattr(topics, "prepare_topic", lambda *_, **__: asyncio.sleep(0))
+    monkeypatch.setattr(topics, "broker_writes_dead_letters", lambda _: asyncio.sleep(0, False))
+    monkeypatch.setattr(topics, "group_offsets", fail_once)
+    async with ShareBrokers(1) as brokers, brokers.consumer() as consumer:
+        await consumer.run(handle, dead_letter_topic="dlq.jobs")
+    assert len(lookups) == 2
 
 
 async def test_a_plain_function_ends_the_worker_and_accepts_nothing() -> None:
