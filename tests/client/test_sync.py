@@ -55,6 +55,16 @@ def test_the_smallest_program(bootstrap: str, make_topic: Callable[..., str]) ->
     assert not any(thread.name == "ottla producer" for thread in threading.enumerate())
 
 
+def test_a_client_may_be_closed_inside_its_block(bootstrap: str, make_topic: Callable[..., str]) -> None:
+    topic = make_topic()
+    with Producer(bootstrap) as producer:
+        producer.send_soon(topic, b"last")
+        producer.close()
+    with Consumer(bootstrap, topics=[topic], auto_offset_reset="earliest") as consumer:
+        assert next(iter(consumer)).value == b"last"
+        consumer.close()
+
+
 def test_many_threads(bootstrap: str, make_topic: Callable[..., str]) -> None:
     topic = make_topic(partitions=3)
     failures: list[BaseException] = []

@@ -115,8 +115,8 @@ class Portal:
     def finish(
         self, coroutine: Coroutine[Any, Any, None], *, wait: Callable[[Future[None]], None] = Future.result
     ) -> None:
-        """Run the client's last coroutine, then ``close``. After a fork this is left to the parent process."""
-        if self._forked():
+        """Run the client's last coroutine, then ``close``, once. After a fork this is left to the parent process."""
+        if self._closed or self._forked():
             coroutine.close()
             return
         try:

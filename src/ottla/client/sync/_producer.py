@@ -127,7 +127,7 @@ class Producer:
         try:
             if flush:
                 self._send_queue.wait_empty()
-            self._portal.run(self._client.close(flush=flush))
+            self._portal.finish(self._client.close(flush=flush))
         finally:
             self._portal.close()
             self._send_queue.drop_queued()
