@@ -104,7 +104,9 @@ class Workload:
         def on_delivery(error: object, message: Any) -> None:
             if error is None:
                 partition = TopicPartition(message.topic(), message.partition())
-                acknowledged.setdefault(partition, {})[message.offset()] = message.value()
+                # A record without an offset gets a negative one of its own: see `_located`.
+                offset = -int(message.value()) if message.offset() is None else message.offset()
+                acknowledged.setdefault(partition, {})[offset] = message.value()
 
         for topic, index in partitions:
             producer.produce(topic, b"%0500d" % time.monotonic_ns(), partition=index, on_delivery=on_delivery)
@@ -209,8 +211,9 @@ def test_acknowledged_records_survive_in_both_tiers(
     assert by_java == by_librdkafka
     for partition in PARTITIONS:
         read, trimmed = by_java[partition], nemesis.trimmed.get(partition, 0)
-        resent = {} if partition.topic == TRANSACTIONAL else _resent(acknowledged[partition], read, epoch_bumps)
-        _check(partition, acknowledged[partition] | resent, read, tiers[partition], trimmed)
+        written = _located(acknowledged[partition], read, tiers[partition].start_offset)
+        resent = {} if partition.topic == TRANSACTIONAL else _resent(written, read, epoch_bumps)
+        _check(partition, written | resent, read, tiers[partition], trimmed)
     stored = {meta["path"]: meta["size"] for meta in s3.store(prefix).list().collect() if meta["path"].endswith(".log")}
     assert segments == {key: f"{size} COPY_SEGMENT_FINISHED" for key, size in stored.items()}
     records = sum(map(len, acknowledged.values()))
@@ -309,6 +312,19 @@ def _producer_epoch(admin: Admin, partition: TopicPartition) -> int:
     producers = admin.describe_producers([partition])[partition]
     assert isinstance(producers, list), producers
     return max(producer.producer_epoch for producer in producers)
+
+
+def _located(acknowledged: dict[int, bytes], read: dict[int, bytes], start: int) -> dict[int, bytes]:
+    """Return the records, with the offsets in ``read`` for those that librdkafka has reported without one.
+
+    It does that for a batch whose response was lost, if a later batch succeeds. Values rise with their offsets.
+    """
+    offsets = {value: offset for offset, value in read.items()}
+    unplaced = [value for offset, value in acknowledged.items() if offset < 0]
+    missing = [value for value in unplaced if value not in offsets]
+    assert not missing or (start > 0 and all(max(missing) < value for value in offsets)), "records were lost"
+    placed = {offset: value for offset, value in acknowledged.items() if offset >= 0}
+    return {offsets[value]: value for value in unplaced if value in offsets} | placed
 
 
 def _resent(acknowledged: dict[int, bytes], read: dict[int, bytes], epoch_bumps: int) -> dict[int, bytes]:
