@@ -15,6 +15,7 @@ from ottla.streams.operators.coalesce import Coalesce
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.stores import Store
 from ottla.streams.topology import Node, Topology, walk
+from ottla.streams.windows.closing import committed_close_time
 
 KEY_OVERHEAD_BYTES: Final = 400
 """What Python needs for a held count besides its key. It is charged to the write buffer of the store."""
@@ -49,9 +50,9 @@ class PartialCount(Operator):
         ordered, previous = sorted(batch.timestamps), self._highest
         self._highest = max(previous, ordered[-1])
         if self._same_windows is not None:
-            # Records of the newest windows can neither be late nor close each other's windows.
+            # Records of the same open windows can neither be late nor close each other's windows.
             newest = self._same_windows(self._highest)
-            if previous not in newest or ordered[0] not in newest:
+            if previous not in newest or ordered[0] not in newest or not self._are_open(newest):
                 self.flush()
                 self._forward(batch)
                 return
@@ -75,6 +76,11 @@ class PartialCount(Operator):
 
     def flush(self) -> None:
         self._last_records.flush()
+
+    def _are_open(self, timestamps: range) -> bool:
+        """Idle input, or records from before a restart, may have closed the windows of these timestamps."""
+        close_time = committed_close_time(self._store.spec.name, self._context.processor_metadata)
+        return close_time is None or close_time < timestamps.stop
 
     def _charge(self, size_bytes: int) -> None:
         self._held_bytes += size_bytes

@@ -42,6 +42,29 @@ def test_counts_timestamps_and_final_results_are_those_of_an_aggregation(
         assert final == driver.read_records("added-final")
 
 
+@pytest.mark.parametrize("cause", ["restart", "idle input"])
+@pytest.mark.parametrize("windows", [Tumbling(100, idle=10), Hopping(100, 30, idle=10)])
+def test_each_late_record_reaches_the_late_topic_whatever_has_closed_its_window(
+    windows: Hopping, cause: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr("ottla.streams.queues.MERGED_RECORDS", 1)
+    app = App("shop", "127.0.0.1:1", late_topic="late")
+    app.stream("in", key=str, value=str).group_by_key().window(windows).count(name="counts")
+    driver = TestDriver(app)
+    if cause == "restart":
+        driver.send("in", "in time", key="tea", timestamp_ms=1_000)
+        driver.restart()
+    else:
+        driver.send("in", "in time", key="tea", timestamp_ms=5)
+        driver.advance(1_000)
+    values = [str(number) for number in range(10)]
+    for start in (0, 5):
+        with driver.batch():
+            for value in values[start : start + 5]:
+                driver.send("in", value, key="tea", timestamp_ms=5)
+    assert driver.read("late", key=str, value=str) == [("tea", value) for value in values]
+
+
 def task_with_backlog(app: App, keys: list[bytes | None], clock: list[int]) -> Task:
     """Return a task that has processed these keys, and expects more."""
     (part,) = app.topology.split()
