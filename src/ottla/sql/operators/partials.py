@@ -58,6 +58,7 @@ class PartialAggregate(Operator):
 
     def __init__(
         self,
+        name: str,
         loops: PartialLoops,
         windows: FixedWindows | None,
         context: Context,
@@ -81,6 +82,10 @@ class PartialAggregate(Operator):
         self._holds_closing_row = False
         self._late_rows_end = 0
         """The index after the last late row among the held states; 0 if there is none."""
+        self._closed_key = f"{name}:partials:advanced-at"
+        """In the processor metadata: the timestamp of the last row that may have closed a window."""
+        if windows is not None and self._closed_key in context.processor_metadata:
+            self._advance(windows, context.processor_metadata[self._closed_key])
 
     def process(self, batch: Batch) -> None:
         context = self._context
@@ -230,6 +235,7 @@ class PartialAggregate(Operator):
     def _advance(self, windows: FixedWindows, timestamp: int) -> None:
         """Record which windows a row closes, and when the next one closes."""
         if timestamp >= self._closing_timestamp:
+            self._context.processor_metadata[self._closed_key] = timestamp
             _, closing_pane = windows.starts_at(max(timestamp - windows.grace_ms, 0))
             self._late_before = closing_pane.start
             self._closing_timestamp = closing_pane.stop + windows.grace_ms

@@ -380,7 +380,7 @@ class _Builder:
             loops = PartialLoops(flow.chain, states, self._on_error, has_windows=windows is not None)
             backlog = self._columnar_path(flow, step)
             operator = partial(
-                PartialAggregate, loops, windows, shared=shared, closes_at_once=topic is None, backlog=backlog
+                PartialAggregate, name, loops, windows, shared=shared, closes_at_once=topic is None, backlog=backlog
             )
             node = flow.records.node.then("aggregate", operator)
             node.changes_keys = changes_keys

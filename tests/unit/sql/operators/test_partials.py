@@ -48,7 +48,7 @@ def statement(random: Random, window: str) -> str:
         GROUP BY {group} EMIT {random.choice(("CHANGES", "FINAL")) if window else "CHANGES"};"""
 
 
-def backlog(random: Random, partition: int) -> Input:
+def backlog(random: Random, partition: int, first_offset: int) -> Input:
     """Return records with NULLs, tombstones, bad values, headers, and late and future timestamps."""
     keys: list[bytes | None] = []
     values: list[bytes | None] = []
@@ -69,7 +69,19 @@ def backlog(random: Random, partition: int) -> Input:
         (shift,) = random.choices((0, -20, -250, 120, 2 * NOW_MS), (200, disorder, disorder, 0.5, 1))
         timestamps.append(max(0, number + shift))
         headers.append(random.choice(((), (("number", b"%d" % number),))))
-    return Input("s", keys, values, timestamps, list(range(RECORDS)), RECORDS, headers)
+    end = first_offset + RECORDS
+    return Input("s", keys, values, timestamps, list(range(first_offset, end)), end, headers)
+
+
+def process_backlog(run: LocalRun, random: Random, first_offset: int) -> None:
+    for task in run.tasks:
+        if "s" in task.topology.topics:
+            task.add(backlog(random, task.partition, first_offset))
+    while ready := [task for task in run.tasks if task.can_process()]:
+        run.run(lambda task: task.process(random.randint(1, 60), lags=True), [random.choice(ready)], in_batches=True)
+        if random.random() < 0.15:
+            run.run(Task.flush, run.tasks, in_batches=True)
+    run.run(Task.flush, run.tasks, in_batches=True)
 
 
 def outcome(seed: int, window: str, *, is_partial: bool) -> dict[str, Any]:
@@ -84,14 +96,14 @@ def outcome(seed: int, window: str, *, is_partial: bool) -> dict[str, Any]:
     future = FutureTimestamps(0, lambda: NOW_MS, Ordering(topology.split()).windowed_topics)
     # Windows on several partitions need watermarks: tests/unit/streams/event_time has those cases.
     run = LocalRun(topology, 1 if window else 3, outputs.append, failed=lambda _: None, future=future)
-    for task in run.tasks:
-        if "s" in task.topology.topics:
-            task.add(backlog(random, task.partition))
-    while ready := [task for task in run.tasks if task.can_process()]:
-        run.run(lambda task: task.process(random.randint(1, 60), lags=True), [random.choice(ready)], in_batches=True)
-        if random.random() < 0.15:
-            run.run(Task.flush, run.tasks, in_batches=True)
-    run.run(Task.flush, run.tasks, in_batches=True)
+    process_backlog(run, random, 0)
+    dropped = sum((task.dropped for task in run.tasks), Counter[str]())
+    if seed % 3 == 0:
+        # After a restart the timestamps begin again, so the first rows are late.
+        for task in list(run.tasks):
+            run.start_task(task.topology, task.partition, dict(task.stores), dict(task.processor_metadata))
+        process_backlog(run, random, RECORDS)
+        dropped = sum((task.dropped for task in run.tasks), dropped)
 
     results = {}
     for output in outputs:
@@ -101,7 +113,7 @@ def outcome(seed: int, window: str, *, is_partial: bool) -> dict[str, Any]:
         "results": results,
         # Not the bytes: a sum is stored as a decimal if it has exceeded 64 bits on its way.
         "state": [list(store.items()) for task in run.tasks for store in task.stores.values()],
-        "dropped": sum((task.dropped for task in run.tasks), Counter[str]()),
+        "dropped": dropped,
     }
 
 
