@@ -146,7 +146,7 @@ async def configure_broker(cluster: Cluster, group_id: str, name: str, *, valida
 async def register(cluster: Cluster, group_id: str, name: str) -> None:
     """Make ``topics_of`` return a topic that the group's settings do not name.
 
-    Raises ``ConnectionError``. Any other failure is only logged.
+    Raises ``ConnectionError`` and ``TimeoutError``. Any other failure is only logged.
     """
     progress = progress_group(group_id)
     first = TopicPartition(name, 0)
@@ -156,7 +156,7 @@ async def register(cluster: Cluster, group_id: str, name: str) -> None:
         if not committed and await may_write(cluster, name) is not None:
             start = only(await list_offsets(cluster, {first: "earliest"}, read_committed=False), first).offset
             only(await alter_group_offsets(cluster, progress, {first: start}, PROGRESS_RETENTION_MS), first)
-    except ConnectionError:
+    except ConnectionError, TimeoutError:
         raise
     except KafkaError as error:
         logger.warning(

@@ -17,6 +17,7 @@ from ottla.client import (
     ClientClosedError,
     ConfigError,
     ErrorCode,
+    KafkaTimeoutError,
     ShareConsumer,
     TopicPartition,
     UnsupportedError,
@@ -430,14 +431,17 @@ async def test_a_stop_does_not_wait_for_the_requests_of_the_start() -> None:
     assert not brokers.acquired
 
 
-async def test_an_outage_repeats_the_registration_of_the_dead_letter_topic(monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.mark.parametrize("error", [KafkaTimeoutError(ErrorCode.REQUEST_TIMED_OUT), ConnectionRefusedError()])
+async def test_an_outage_repeats_the_registration_of_the_dead_letter_topic(
+    monkeypatch: pytest.MonkeyPatch, error: Exception
+) -> None:
     """Other brokers than Ottla's keep the topic's name in a group of its own."""
     lookups = []
 
     async def fail_once(*_: object, **__: object) -> dict[TopicPartition, int]:
         lookups.append(FIRST)
         if len(lookups) == 1:
-            raise ConnectionRefusedError
+            raise error
         return {FIRST: 0}
 
     async def handle(_: Any) -> None:
