@@ -223,6 +223,10 @@ def _function_parts(function: FunctionType) -> Iterator[Any]:
     used = list(_named_values(function.__globals__, [name for name in names if name in loaded]))
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         used.append(cell.cell_contents if _is_assigned(cell) else _Undefined([name], partial(_is_assigned, cell)))
+    yield from _with_module_attributes(used, names)
+
+
+def _with_module_attributes(used: list[Any], names: list[str]) -> Iterator[Any]:
     modules = set()
     for value in used:  # It grows by the attributes of modules, as in `rules.fees.monthly`.
         if isinstance(value, ModuleType) and not _is_library(value.__name__) and value not in modules:
@@ -305,7 +309,9 @@ def _unresolved_annotations(kind: type) -> Iterator[Any]:
     texts = get_annotations(kind, format=Format.STRING)
     yield get_annotations(kind, format=Format.FORWARDREF), texts
     if (module := sys.modules.get(kind.__module__)) is not None:
-        yield from _named_values(vars(module), re.findall(r"[^\W\d]\w*", " ".join(texts.values())))
+        without_literals = re.sub(r"(?<=\bLiteral\[)('[^']*',? ?)+", "", " ".join(texts.values()))
+        names = re.findall(r"[^\W\d]\w*", without_literals)
+        yield from _with_module_attributes(list(_named_values(vars(module), names)), names)
 
 
 def _is_library(module: str | None) -> bool:

@@ -304,6 +304,25 @@ def test_the_digest_is_taken_again_only_when_a_name_gets_defined(name: str) -> N
     assert digests(1)[1] == defined != digests(2)[1]
 
 
+@pytest.mark.parametrize(
+    ("fields", "counts"),
+    [("line: 'models.Line'", True), ("line: list['models.Line']", True), ("kind: Literal['started', 'done']", False)],
+)
+def test_beside_an_unresolved_annotation_dotted_names_count_and_literals_do_not(
+    monkeypatch: pytest.MonkeyPatch, fields: str, counts: bool
+) -> None:
+    def digest(number: int) -> bytes:
+        monkeypatch.setitem(sys.modules, "models", models := ModuleType("models"))
+        monkeypatch.setitem(sys.modules, "bank", bank := ModuleType("bank"))
+        exec(f"class Line:\n    fee: int = {number}", vars(models))
+        exec(f"import models\nfrom typing import Literal\nstarted = {number}", vars(bank))
+        exec(f"class Order: price: Unknown; {fields}\ndef fold(state, event): return Order", vars(bank))
+        return StateFold(int, bank.fold, inputs=()).digest
+
+    assert digest(1) == digest(1)
+    assert (digest(1) != digest(2)) is counts
+
+
 @pytest.mark.parametrize("fields", ["line: Line", "price: Unknown; line: Line", "line: 'Line'; price: 'Unknown'"])
 def test_a_class_counts_although_only_an_earlier_annotation_names_it(
     monkeypatch: pytest.MonkeyPatch, fields: str
