@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import operator
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 from typing import Any, overload
 
@@ -27,6 +27,7 @@ from ottla.streams.stores.window import WindowStore, window_store_spec
 from ottla.streams.topology import Node, merged
 from ottla.streams.values.stored import stored
 from ottla.streams.windows.aggregate import WindowAggregate, WindowedAggregation
+from ottla.streams.windows.closing import committed_close_time
 from ottla.streams.windows.counted import (
     CountAggregate,
     CountAggregation,
@@ -62,9 +63,10 @@ class _WindowedStream[R, V](ReadyAggregations[R, V]):
         if not isinstance(windows, FixedWindows):
             return _aggregated([(stream, COUNT.add)], windows, COUNT.initial, COUNTS, name, merge=operator.add)
 
-        def same_windows(timestamp: int) -> range:
+        def same_windows(timestamp: int, processor_metadata: Mapping[str, int]) -> range:
             _, timestamps = windows.starts_at(timestamp)
-            return timestamps
+            close_time = committed_close_time(name, processor_metadata)
+            return timestamps if close_time is None or close_time < timestamps.stop else range(0)
 
         node = add_increments(stream.topology, stream.node, stream.key_serde, same_windows)
         increments: Flow[Any, int] = Flow(stream.topology, node, stream.key_serde, LONG)

@@ -5,7 +5,7 @@ gets one record for each key and commit, whose value is the number to add: the k
 """
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from itertools import islice
 from typing import Final
 
@@ -15,13 +15,15 @@ from ottla.streams.operators.coalesce import Coalesce
 from ottla.streams.operators.context import Context, Forward, Operator
 from ottla.streams.stores import Store
 from ottla.streams.topology import Node, Topology, walk
-from ottla.streams.windows.closing import committed_close_time
 
 KEY_OVERHEAD_BYTES: Final = 400
 """What Python needs for a held count besides its key. It is charged to the write buffer of the store."""
 
-SameWindows = Callable[[int], range]
-"""Returns the timestamps that belong to the same windows as this one."""
+SameWindows = Callable[[int, Mapping[str, int]], range]
+"""Returns the timestamps that belong to the same windows as this one; none if by this processor metadata one is closed.
+
+Idle input, or records from before a restart, can have closed the windows of the newest record.
+"""
 
 
 class PartialCount(Operator):
@@ -51,8 +53,8 @@ class PartialCount(Operator):
         self._highest = max(previous, ordered[-1])
         if self._same_windows is not None:
             # Records of the same open windows can neither be late nor close each other's windows.
-            newest = self._same_windows(self._highest)
-            if previous not in newest or ordered[0] not in newest or not self._are_open(newest):
+            newest = self._same_windows(self._highest, self._context.processor_metadata)
+            if previous not in newest or ordered[0] not in newest:
                 self.flush()
                 self._forward(batch)
                 return
@@ -76,11 +78,6 @@ class PartialCount(Operator):
 
     def flush(self) -> None:
         self._last_records.flush()
-
-    def _are_open(self, timestamps: range) -> bool:
-        """Idle input, or records from before a restart, may have closed the windows of these timestamps."""
-        close_time = committed_close_time(self._store.spec.name, self._context.processor_metadata)
-        return close_time is None or close_time < timestamps.stop
 
     def _charge(self, size_bytes: int) -> None:
         self._held_bytes += size_bytes
