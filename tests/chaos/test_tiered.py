@@ -19,6 +19,7 @@ import pytest
 import oracle
 from harness.clusters import TOOL_FLAGS
 from harness.faulty_s3 import FaultyS3, faulty_s3
+from harness.implicit_acks import ImplicitAcks
 from harness.processes import wait_until
 from harness.s3_server import ACCESS_KEY, BUCKET, SECRET_KEY, S3Server, s3_server
 from harness.several import OttlaCluster, wait_in_sync
@@ -57,7 +58,6 @@ class Workload:
         self._config = {
             "bootstrap.servers": bootstrap,
             "reconnect.backoff.max.ms": 200,
-            "log_level": 0,
             "batch.size": 4000,
             # A producer snapshot has only the last batch, and the segment with the others may not be local any more.
             "max.in.flight": 1,
@@ -66,7 +66,8 @@ class Workload:
     def produce(self) -> Records:
         from confluent_kafka import Producer
 
-        producer, acknowledged = Producer({**self._config, "enable.idempotence": True}), Records()
+        implicit, acknowledged = ImplicitAcks(), Records()
+        producer = Producer({**self._config, **implicit.settings, "enable.idempotence": True})
         while not self.stopped.wait(0.02):
             if len(producer) < 100 and not self.is_paused:
                 self._send(
@@ -74,15 +75,15 @@ class Workload:
                 )
             producer.poll(0)
         assert producer.flush(SECONDS) == 0
+        assert _count_unplaced(acknowledged) == implicit.records, "a broker has answered without an offset"
         return acknowledged
 
     def transact(self, rng: Random) -> Records:
         from confluent_kafka import Producer
 
-        producer, committed = (
-            Producer({**self._config, "transactional.id": "tiered", "transaction.timeout.ms": 900_000}),
-            Records(),
-        )
+        implicit, committed, unplaced = ImplicitAcks(), Records(), 0
+        transactions = {"transactional.id": "tiered", "transaction.timeout.ms": 900_000}
+        producer = Producer({**self._config, **implicit.settings, **transactions})
         _retried(producer.init_transactions)
         while not self.stopped.wait(0.02):
             if self.is_paused:
@@ -92,6 +93,8 @@ class Workload:
             for _ in range(rng.randint(1, 12)):
                 self._send(producer, [partition for partition in PARTITIONS if partition.topic == TRANSACTIONAL], sent)
             assert producer.flush(SECONDS) == 0
+            unplaced += _count_unplaced(sent)
+            assert unplaced == implicit.records, "a broker has answered without an offset"
             if rng.random() < 0.7 and _retried(producer.commit_transaction):
                 for partition, records in sent.items():
                     committed.setdefault(partition, {}).update(records)
@@ -110,6 +113,10 @@ class Workload:
 
         for topic, index in partitions:
             producer.produce(topic, b"%0500d" % time.monotonic_ns(), partition=index, on_delivery=on_delivery)
+
+
+def _count_unplaced(acknowledged: Records) -> int:
+    return sum(offset < 0 for records in acknowledged.values() for offset in records)
 
 
 def _retried(call: Any) -> bool:
@@ -315,9 +322,9 @@ def _producer_epoch(admin: Admin, partition: TopicPartition) -> int:
 
 
 def _located(acknowledged: dict[int, bytes], read: dict[int, bytes], start: int) -> dict[int, bytes]:
-    """Return the records, with the offsets in ``read`` for those that librdkafka has reported without one.
+    """Return the records, with the offsets in ``read`` for those that librdkafka has acknowledged implicitly.
 
-    It does that for a batch whose response was lost, if a later batch succeeds. Values rise with their offsets.
+    Values rise with their offsets.
     """
     offsets = {value: offset for offset, value in read.items()}
     unplaced = [value for offset, value in acknowledged.items() if offset < 0]
