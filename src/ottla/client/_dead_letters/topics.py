@@ -16,7 +16,7 @@ from ottla.client._admin.topics import NewTopic, create_topics, list_offsets
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import Retries
-from ottla.client._errors import AuthorizationError, ConfigError, UnknownTopicError, error_of
+from ottla.client._errors import AuthorizationError, ConfigError, RetriableError, UnknownTopicError, error_of
 from ottla.client._producer.producer import Producer
 from ottla.model import TopicPartition
 from ottla.model.delays import RECORD_BYTES_MAX
@@ -146,7 +146,7 @@ async def configure_broker(cluster: Cluster, group_id: str, name: str, *, valida
 async def register(cluster: Cluster, group_id: str, name: str) -> None:
     """Make ``topics_of`` return a topic that the group's settings do not name.
 
-    Raises ``ConnectionError`` and ``TimeoutError``. Any other failure is only logged.
+    Raises ``ConnectionError``, ``TimeoutError`` and ``RetriableError``. Any other failure is only logged.
     """
     progress = progress_group(group_id)
     first = TopicPartition(name, 0)
@@ -156,7 +156,7 @@ async def register(cluster: Cluster, group_id: str, name: str) -> None:
         if not committed and await may_write(cluster, name) is not None:
             start = only(await list_offsets(cluster, {first: "earliest"}, read_committed=False), first).offset
             only(await alter_group_offsets(cluster, progress, {first: start}, PROGRESS_RETENTION_MS), first)
-    except ConnectionError, TimeoutError:
+    except ConnectionError, TimeoutError, RetriableError:
         raise
     except KafkaError as error:
         logger.warning(

@@ -17,7 +17,7 @@ from msgspec.structs import replace
 
 from ottla.client._cluster.retry import request_backoff
 from ottla.client._consumer.decode import DeserializationError, SchemaUnavailableError
-from ottla.client._errors import KafkaTimeoutError
+from ottla.client._errors import KafkaTimeoutError, RetriableError
 from ottla.client._share.dead_letters import DeadLetters
 from ottla.client._share.delayed_jobs import DelayedJobs
 from ottla.client._share.deliveries import Deliveries
@@ -141,7 +141,7 @@ class Worker:
                 break
             except ConnectionError:
                 pass  # The cluster logs it.
-            except TimeoutError as error:
+            except (TimeoutError, RetriableError) as error:
                 self._log.start_delayed(error)
             await cluster.pause(backoff.next_seconds())
             self._fetcher.raise_errors()

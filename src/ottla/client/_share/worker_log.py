@@ -16,7 +16,7 @@ class WorkerLog:
         self._last_failure = ""
         self._outage_began_at: float | None = None
 
-    def start_delayed(self, error: TimeoutError) -> None:
+    def start_delayed(self, error: Exception) -> None:
         self._log(logging.WARNING, "the worker takes no jobs yet, and tries again: %s", str(error) or "timed out")
 
     def failed(

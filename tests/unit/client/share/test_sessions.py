@@ -18,6 +18,7 @@ from ottla.client import (
     ConfigError,
     ErrorCode,
     KafkaTimeoutError,
+    RetriableError,
     ShareConsumer,
     TopicPartition,
     UnsupportedError,
@@ -431,7 +432,14 @@ async def test_a_stop_does_not_wait_for_the_requests_of_the_start() -> None:
     assert not brokers.acquired
 
 
-@pytest.mark.parametrize("error", [KafkaTimeoutError(ErrorCode.REQUEST_TIMED_OUT), ConnectionRefusedError()])
+@pytest.mark.parametrize(
+    "error",
+    [
+        KafkaTimeoutError(ErrorCode.REQUEST_TIMED_OUT),
+        RetriableError(ErrorCode.LEADER_NOT_AVAILABLE),
+        ConnectionRefusedError(),
+    ],
+)
 async def test_an_outage_repeats_the_registration_of_the_dead_letter_topic(
     monkeypatch: pytest.MonkeyPatch, error: Exception
 ) -> None:
