@@ -14,7 +14,7 @@ from ottla.client._admin.share_groups import share_group_offsets
 from ottla.client._cluster.cluster import Cluster
 from ottla.client._cluster.outage_log import logger
 from ottla.client._cluster.retry import Retries
-from ottla.client._errors import AuthorizationError, error_of
+from ottla.client._errors import AuthorizationError, RetriableError, error_of
 from ottla.client._share.jobs import Limits
 from ottla.client._share.membership import NO_SHARE_GROUPS
 from ottla.client._share.requests import RENEW_VERSION, ShareSettings
@@ -82,12 +82,12 @@ async def _brokers_have(cluster: Cluster, group_id: str, wanted: Mapping[str, st
 async def skip_aborted_jobs(cluster: Cluster, settings: ShareSettings) -> None:
     """Make a group without an isolation level ``read_committed``, if this user may change its settings.
 
-    Raises ``ConnectionError`` and ``TimeoutError``.
+    Raises ``ConnectionError``, ``TimeoutError`` and ``RetriableError``.
     """
     try:
         if not await _is_set(cluster, settings.group_id, ISOLATION):
             await configure_group(cluster, settings, {ISOLATION: "read_committed"})
-    except ConnectionError, TimeoutError:
+    except ConnectionError, TimeoutError, RetriableError:
         raise
     except KafkaError as error:
         logger.info("share group %s: cannot make sure that %s is set: %s", settings.group_id, ISOLATION, error)

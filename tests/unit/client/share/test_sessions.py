@@ -463,6 +463,25 @@ async def test_an_outage_repeats_the_registration_of_the_dead_letter_topic(
     assert len(lookups) == 2
 
 
+async def test_a_retriable_error_repeats_the_lookup_of_the_isolation_level() -> None:
+    """Without that setting, the group would run the jobs of aborted transactions."""
+    errors = [ErrorCode.GROUP_AUTHORIZATION_FAILED, ErrorCode.COORDINATOR_LOAD_IN_PROGRESS]
+
+    def describe(node: int, request: Any) -> Any:
+        response = brokers._hide_configs(node, request)
+        if request.resources[0].configuration_keys == ["share.isolation.level"]:
+            response.results[0].error_code = errors.pop()
+        return response
+
+    async def handle(_: Any) -> None:
+        consumer.stop()
+
+    async with ShareBrokers(1) as brokers, brokers.consumer() as consumer:
+        brokers.handlers[ApiKey.DESCRIBE_CONFIGS] = describe
+        await consumer.run(handle)
+    assert not errors
+
+
 async def test_a_plain_function_ends_the_worker_and_accepts_nothing() -> None:
     brokers = ShareBrokers(10)
     handler: Any = repr
