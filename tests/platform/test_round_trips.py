@@ -23,7 +23,7 @@ import pytest
 pytest.importorskip("confluent_kafka.schema_registry")
 pytest.importorskip("duckdb")
 
-from confluent_kafka.schema_registry import SchemaRegistryClient
+from confluent_kafka.schema_registry import Schema, SchemaRegistryClient
 from confluent_kafka.serialization import SerializationError
 from google.protobuf.json_format import ParseError
 
@@ -37,6 +37,7 @@ from harness.round_trips.values import (
     KEY_RECORD,
     Case,
     Type,
+    Window,
     epoch_ms,
     generated_rows,
     normalized,
@@ -145,6 +146,17 @@ def test_every_reader_reads_what_a_writer_writes(name: str, form: str, registrie
         else:
             found += disagreements(Topic(case, records, registries))
     assert not found, "\n".join(line[:330] for line in found)
+
+
+@pytest.mark.parametrize("window", [None, *WINDOWS])
+def test_a_number_that_begins_like_the_id_of_a_schema_for_any_bytes(window: str | None, registries: Registries) -> None:
+    schema_id = registries.confluent.register_schema("files-value", Schema('"bytes"', "AVRO"))
+    start_ms = 1_767_225_600_000
+    keys: list[Any] = [schema_id << 24 | 0x34411D, start_ms]
+    if window is not None:
+        keys = [Window(key, start_ms, start_ms + 1 if window == "session" else None) for key in keys]
+    case = Case(names.unique("trip"), "primitive", "int64", "int64", window, [(key, 1) for key in keys])
+    assert list(disagreements(Topic(case, WRITERS["streams"].write(case, registries), registries))) == []
 
 
 def one_record(form: str, kind: str, value: Any) -> Case:

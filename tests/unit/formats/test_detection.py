@@ -5,9 +5,9 @@ from typing import Any
 
 import pytest
 
-from ottla.formats.detection.detector import Detected, Sampled, detect
-from ottla.formats.detection.keys import WindowedKey, join_window, split_window
-from ottla.formats.framing import Headers, frame
+from ottla.formats.detection.detector import Detected, Name, Sampled, detect
+from ottla.formats.detection.keys import WindowedKey, WindowKind, join_window, split_window
+from ottla.formats.framing import FRAME_BYTES, Headers, frame
 
 NOW = struct.pack(">q", 1_767_225_600_000)
 REGISTERED = frame(1, b"abc")
@@ -40,6 +40,26 @@ def matches_schema(data: bytes, _headers: Headers) -> bool:
 )
 def test_the_most_likely_format_of_keys(keys: list[bytes], expected: list[Any]) -> None:
     assert detect("key", list(map(Sampled, keys)), matches_schema) == Detected(*expected)
+
+
+@pytest.mark.parametrize("window", ["time", "session"])
+@pytest.mark.parametrize("start_ms", [18_000_000, 1_767_225_600_000])
+@pytest.mark.parametrize(
+    ("name", "layout", "numbers"), [("int64", ">q", (171_196_701, 73_175)), ("int32", ">i", (1, 2))]
+)
+def test_windowed_numbers_are_numbers_although_one_matches_a_schema(
+    name: Name, layout: str, numbers: tuple[int, int], start_ms: int, window: WindowKind
+) -> None:
+    """Any bytes are a value of the Avro schema ``"bytes"``."""
+    times = struct.pack(">q", start_ms) * (2 if window == "session" else 1)
+    keys = [struct.pack(layout, number) + times for number in numbers]
+    found = detect("key", list(map(Sampled, keys)), lambda data, _: data[:FRAME_BYTES] == keys[0][:FRAME_BYTES])
+    assert found == Detected(name, window)
+
+
+def test_keys_that_end_like_a_window_are_registered_if_all_match() -> None:
+    keys = [frame(1, payload + bytes(8)) for payload in (b"abc", b"abd")]
+    assert detect("key", list(map(Sampled, keys)), lambda data, _: data in keys) == Detected("registered")
 
 
 def test_a_value_has_no_window() -> None:

@@ -175,8 +175,16 @@ def _names(part: Part, sample: Sequence[Sampled], matches_schema: MatchesSchema)
 
 
 def may_be_number(part: Part, data: bytes, headers: Headers) -> bool:
-    """Return True for eight bytes whose record names no schema in a header."""
-    return len(data) == LONG_BYTES and schema_header(part, headers) is None
+    """Return True for eight bytes, or a key of four or eight before a window, unless a header names a schema."""
+    fits = len(data) == LONG_BYTES or (part == "key" and _is_windowed_number(data))
+    return fits and schema_header(part, headers) is None
+
+
+def _is_windowed_number(key: bytes) -> bool:
+    return any(
+        len(key) - size in (_INTEGER_BYTES, LONG_BYTES) and split_window(key, window) is not None
+        for window, size in WINDOW_BYTES.items()
+    )
 
 
 def _text_names(part: Part, column: Sequence[bytes]) -> list[Name]:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from ottla.client import ConsumerRecord
 from ottla.formats.detection.detector import Name, Sampled, detect, may_be_number
-from ottla.formats.detection.keys import PRIMITIVES, WINDOW_BYTES, split_window
+from ottla.formats.detection.keys import PRIMITIVES, split_window
 from ottla.formats.display.decodings import Decoder
 from ottla.formats.display.rendering import Rendered, as_text, show, show_as, show_binary, show_text, show_windowed
 from ottla.formats.framing import Headers, Part
@@ -97,7 +97,7 @@ class RecordDisplay:
         if part in self._decoders:
             return (self._decoders[part](data, UNLIMITED).text,)
         if part in self._may_have_schema and (rendered := self._as_json(part, data, headers, UNLIMITED)):
-            if _may_be_number(part, data, headers):
+            if may_be_number(part, data, headers):
                 return rendered.text, show(data, UNLIMITED, part).text
             return (rendered.text,)
         if self._key_numbers and (number := self._as_number(part, data)):
@@ -138,7 +138,7 @@ class RecordDisplay:
             return
         self._may_have_schema.add(part)
         # Unlike a table, a display also reads the few records that have a schema among many that have none.
-        is_certain = not all(_may_be_number(part, *sampled) for sampled in known)
+        is_certain = not all(may_be_number(part, *sampled) for sampled in known)
         if is_certain or detect(part, sample, partial(registered.matches, self._topic, part)).name == "registered":
             self._has_schema.add(part)
 
@@ -174,9 +174,3 @@ def header_texts(headers: Headers) -> list[str]:
 def _may_have_printable_numbers(records: Sequence[Record]) -> bool:
     keys = [record.key for record in records if record.key is not None]
     return all(len(key) in _NUMBER_BYTES for key in keys) and any(as_text(key) is not None for key in keys)
-
-
-def _may_be_number(part: Part, data: bytes, headers: Headers) -> bool:
-    """Return True for eight bytes, also before a window. They are more likely a number than a schema id and a value."""
-    window = detect(part, [Sampled(data, headers)]).window if part == "key" else None
-    return may_be_number(part, data if window is None else data[: -WINDOW_BYTES[window]], headers)
