@@ -62,6 +62,13 @@ def test_keys_that_end_like_a_window_are_registered_if_all_match() -> None:
     assert detect("key", list(map(Sampled, keys)), lambda data, _: data in keys) == Detected("registered")
 
 
+def test_a_key_before_a_window_is_no_number_with_another_window() -> None:
+    keys = [frame(1, payload + bytes(8)) + NOW for payload in (b"abc", b"abd")]
+    sample = list(map(Sampled, keys))
+    assert detect("key", sample, lambda data, _: data + NOW == keys[0]) == Detected("registered", "time")
+    assert detect("key", sample) == Detected("unknown schema", "time")
+
+
 def test_a_value_has_no_window() -> None:
     assert detect("value", [Sampled(b"tea" + NOW)]) == Detected("binary")
 

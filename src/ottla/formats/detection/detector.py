@@ -14,6 +14,7 @@ import re
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from decimal import Decimal
+from functools import partial
 from math import isinf
 from typing import Any, Final, Literal, NamedTuple
 
@@ -107,8 +108,10 @@ def possible_formats(
     part: Part, sample: Sequence[Sampled], matches_schema: MatchesSchema = no_registry
 ) -> list[Detected]:
     """Return the formats that fit a sample, the most likely first. There is at least one."""
-    found = _windowed_formats(sample, matches_schema) if part == "key" else []
-    found += [Detected(name) for name in _names(part, sample, matches_schema)]
+    may_be_numbers = all(may_be_number(part, *sampled) for sampled in sample)
+    names_of = partial(_names, part, matches_schema=matches_schema, may_be_numbers=may_be_numbers)
+    found = _windowed_formats(sample, names_of) if part == "key" else []
+    found += map(Detected, names_of(sample))
     # The order is stable, so with equal evidence a window comes first.
     found.sort(key=lambda detected: (detected.name != "registered", detected.name in _UNRECOGNIZED))
     return found
@@ -146,7 +149,7 @@ def is_text(data: bytes) -> bool:
         return False
 
 
-def _windowed_formats(sample: Sequence[Sampled], matches_schema: MatchesSchema) -> list[Detected]:
+def _windowed_formats(sample: Sequence[Sampled], names_of: Callable[[Sequence[Sampled]], list[Name]]) -> list[Detected]:
     found = []
     for window in WINDOW_BYTES:
         keys = [windowed for data, _ in sample if (windowed := split_window(data, window)) is not None]
@@ -154,7 +157,7 @@ def _windowed_formats(sample: Sequence[Sampled], matches_schema: MatchesSchema) 
             continue
         # Any bytes may end in a small number, so after a key that is not recognized only a recent time is a window.
         is_recent = all(windowed.start_ms in _RECENT_MS for windowed in keys)
-        names = _names("key", without_windows(sample, window), matches_schema)
+        names = names_of(without_windows(sample, window))
         # A schema id and four more bytes would pass for the key false in a window of the 1970s.
         is_framed = all(names_schema("key", *sampled) for sampled in sample)
         doubtful = (*_UNRECOGNIZED, "boolean") if is_framed else _UNRECOGNIZED
@@ -162,10 +165,10 @@ def _windowed_formats(sample: Sequence[Sampled], matches_schema: MatchesSchema) 
     return found
 
 
-def _names(part: Part, sample: Sequence[Sampled], matches_schema: MatchesSchema) -> list[Name]:
+def _names(part: Part, sample: Sequence[Sampled], matches_schema: MatchesSchema, *, may_be_numbers: bool) -> list[Name]:
     if named := probes(part, sample):
         matches = (matches_schema(*sampled) for sampled in named)
-        if not all(may_be_number(part, *sampled) for sampled in sample):
+        if not may_be_numbers:
             return ["registered"] if any(matches) else ["unknown schema"]
         # A large number begins like a schema id, and a few of them match that schema by accident.
         if all(names_schema(part, *sampled) for sampled in sample) and all(matches):
