@@ -205,3 +205,14 @@ def test_only_the_omissions_about_records_are_repeated() -> None:
     transactions = "The brokers cannot list transactions, so a transaction that was committing may be incomplete."
     users = "SCRAM credentials cannot be read. Create these users again: ann."
     assert omissions_of_records([users, transactions]) == [transactions]
+
+
+@pytest.mark.parametrize("times", [1, 2], ids=["time window", "session"])
+@pytest.mark.parametrize(("number", "size", "schema_id"), [(20_000_000, 8, 1), (1, 4, 256)])
+def test_a_windowed_number_is_not_given_a_new_schema_id(number: int, size: int, schema_id: int, times: int) -> None:
+    key = number.to_bytes(size) + (1_767_225_600_000).to_bytes(8) * times
+    record = Record(offset=0, timestamp=0, key=key, value=None, headers=())
+    usage = SchemaUsage("key", {schema_id}, has_subject=False)
+    usage.add([record])
+    assert usage.renamed(record, {schema_id: 7}) == record
+    assert not usage.names

@@ -7,6 +7,7 @@ from collections.abc import Collection, Iterable, Mapping
 from typing import Final
 from uuid import UUID
 
+from ottla.formats.detection.detector import may_be_number
 from ottla.formats.framing import (
     FRAME_BYTES,
     GUID_BYTES,
@@ -24,7 +25,6 @@ from ottla.records.reader import Record
 
 SchemaName = int | UUID
 UNKNOWN_NAMES_MAX: Final = 100
-_LONG_BYTES: Final = 8
 
 
 class SchemaUsage:
@@ -37,7 +37,7 @@ class SchemaUsage:
         self._in_headers: set[SchemaName] = set()
         self._in_prefixes: set[SchemaName] = set()
         self._has_plain_data = False
-        self._are_all_longs = True
+        self._may_be_numbers = True
 
     def add(self, records: Iterable[Record]) -> None:
         for record in records:
@@ -48,7 +48,7 @@ class SchemaUsage:
                 self._remember(self._in_headers, name)
             elif (name := _name_in_prefix(data)) is not None:
                 self._remember(self._in_prefixes, name)
-                self._are_all_longs = self._are_all_longs and len(data) == _LONG_BYTES
+                self._may_be_numbers = self._may_be_numbers and may_be_number(self._part, data, ())
             else:
                 self._has_plain_data = True
 
@@ -58,7 +58,7 @@ class SchemaUsage:
 
         The long 16,777,216, for example, begins like the id 1.
         """
-        return self._has_subject or not (self._has_plain_data or self._are_all_longs)
+        return self._has_subject or not (self._has_plain_data or self._may_be_numbers)
 
     @property
     def names(self) -> set[SchemaName]:
@@ -67,7 +67,7 @@ class SchemaUsage:
     @property
     def ambiguous_ids(self) -> set[SchemaName]:
         """The registered ids with which some of the data begins, although it does not count as having prefixes."""
-        if self.has_prefixes or self._are_all_longs:
+        if self.has_prefixes or self._may_be_numbers:
             return set()
         return {name for name in self._in_prefixes if name in self._known}
 
