@@ -216,3 +216,20 @@ def test_a_windowed_number_is_not_given_a_new_schema_id(number: int, size: int, 
     usage.add([record])
     assert usage.renamed(record, {schema_id: 7}) == record
     assert not usage.names
+
+
+@pytest.mark.parametrize(
+    ("keys", "ambiguous"),
+    [
+        ([b"\0\0\0\0\1\4de"], {1}),
+        ([b"\0\0\0\0\1\4de" + (1_767_225_600_000).to_bytes(8)], {1}),
+        ([b"\0\0\0\0\1\2d", b"text"], {1}),
+        ([b"\0\0\0\0\1\2d"], set()),
+        ([(7).to_bytes(8), (1_767_225_600_000).to_bytes(8)], set()),
+    ],
+    ids=["eight bytes", "eight bytes and a window", "beside other data", "certain", "numbers without a registered id"],
+)
+def test_a_registered_id_that_is_left_in_doubt_is_reported(keys: list[bytes], ambiguous: set[int]) -> None:
+    usage = SchemaUsage("key", {1}, has_subject=False)
+    usage.add(Record(0, 0, key, None) for key in keys)
+    assert usage.ambiguous_ids == ambiguous

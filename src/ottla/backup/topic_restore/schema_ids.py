@@ -67,9 +67,7 @@ class SchemaUsage:
     @property
     def ambiguous_ids(self) -> set[SchemaName]:
         """The registered ids with which some of the data begins, although it does not count as having prefixes."""
-        if self.has_prefixes or self._may_be_numbers:
-            return set()
-        return {name for name in self._in_prefixes if name in self._known}
+        return set() if self.has_prefixes else {name for name in self._in_prefixes if name in self._known}
 
     def renamed(self, record: Record, new_names: Mapping[SchemaName, SchemaName]) -> Record:
         """Return the record with the new name of this part's schema."""

@@ -75,8 +75,9 @@ class TopicSchemas:
         for part, usage in self._usages.items():
             if ambiguous := sorted(map(str, usage.ambiguous_ids)):
                 notices.append(
-                    f"only some {part}s of {self.name} begin like schema ids ({shown_names(ambiguous)}), and the topic "
-                    f"has no subject {self.name}-{part}. They stay as they are, and these schemas are not restored"
+                    f"{part}s of {self.name} begin like the schema ids {shown_names(ambiguous)}, but may be numbers or "
+                    f"other data, as the topic has no subject {self.name}-{part}. They stay as they are: if they have "
+                    "schemas, check that the registry has the same schemas under these ids"
                 )
         return notices
 
