@@ -356,7 +356,7 @@ async def _serve_cluster(start: Start, cleanup: ExitStack) -> int:
     scraped, data = node_metrics.with_console_listener(config, chosen), Path(config.log_dirs[0])
     try:
         plan = plan_cluster(
-            brokers, host=listener.host, port=listener.port, data=data, metrics=scraped.metrics_listener
+            brokers, cleanup, host=listener.host, port=listener.port, data=data, metrics=scraped.metrics_listener
         )
     except WrongBrokers as error:
         raise click.UsageError(str(error)) from None

@@ -15,7 +15,7 @@ import socket
 import sys
 from base64 import urlsafe_b64encode
 from collections.abc import Callable, Sequence
-from contextlib import suppress
+from contextlib import ExitStack, suppress
 from pathlib import Path
 from typing import Final
 
@@ -60,16 +60,17 @@ class ClusterPlan(Struct, frozen=True, kw_only=True):
 
 
 def plan_cluster(
-    count: int, *, host: str, port: int, data: Path, metrics: tuple[str, int] | None = None
+    count: int, reservations: ExitStack, *, host: str, port: int, data: Path, metrics: tuple[str, int] | None = None
 ) -> ClusterPlan:
     """Choose ports and prepare the directories. With ``port`` 0 all ports are free ones, else clients use the next
     ``count`` ports; the same holds for the address ``metrics``. Raises ``WrongBrokers``. Blocking."""
     cluster_id = stored_cluster_id(data, count) or new_cluster_id()
     voters = prepare_directories(data, count)
-    ports = node_ports(host, port, count)
-    quorum_ports = free_ports(LOCAL, voters, taken=ports)
+    ports = node_ports(host, port, count, reservations)
+    quorum_ports = free_ports(LOCAL, voters, reservations, taken=ports)
+    taken = ports + quorum_ports
     listeners = (
-        [] if metrics is None else [(metrics[0], free) for free in node_ports(*metrics, count, ports + quorum_ports)]
+        [] if metrics is None else [(metrics[0], free) for free in node_ports(*metrics, count, reservations, taken)]
     )
     directories = [node_directory(data, number) for number in range(1, count + 1)]
     listed = [f"{number}@{LOCAL}:{free}" for number, free in enumerate(quorum_ports, 1)]
@@ -98,27 +99,40 @@ def new_cluster_id() -> str:
     return urlsafe_b64encode(secrets.token_bytes(16)).decode().rstrip("=").replace("-", "A", 1)
 
 
-def node_ports(host: str, first: int, count: int, taken: Sequence[int] = ()) -> list[int]:
+def node_ports(host: str, first: int, count: int, reservations: ExitStack, taken: Sequence[int] = ()) -> list[int]:
     """Return consecutive ports from ``first`` on, or free ones if it is 0."""
-    return free_ports(host, count, taken) if first == 0 else list(range(first, first + count))
+    return free_ports(host, count, reservations, taken) if first == 0 else list(range(first, first + count))
 
 
-def free_ports(host: str, count: int, taken: Sequence[int] = ()) -> list[int]:
+def free_ports(host: str, count: int, reservations: ExitStack, taken: Sequence[int] = ()) -> list[int]:
     """Return different free ports that systems do not use for outgoing connections, so that a node that starts again
-    gets its port again."""
+    gets its port again. No other cluster chooses them until ``reservations`` is closed."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     found: list[int] = []
     while len(found) < count:
         port = PORTS.start + secrets.randbelow(len(PORTS))
+        if port in (*found, *taken) or not _reserve(port, reservations):
+            continue
         try:
             socket.create_server((host, port), family=family).close()
         except OSError as error:
             if error.errno not in (errno.EADDRINUSE, errno.EACCES):
                 raise
-            continue
-        if port not in (*found, *taken):
+        else:
             found.append(port)
     return found
+
+
+def _reserve(port: int, reservations: ExitStack) -> bool:
+    """Bind the UDP port of the same number, which leaves the TCP port to the node. Return False if it is in use.
+
+    The TCP port itself looks free while its node starts or is down. Where UDP is forbidden, nothing is reserved.
+    """
+    try:
+        reservations.enter_context(socket.socket(type=socket.SOCK_DGRAM)).bind((LOCAL, port))
+    except OSError as error:
+        return error.errno != errno.EADDRINUSE
+    return True
 
 
 class SharedOptions(Struct, frozen=True, kw_only=True):
