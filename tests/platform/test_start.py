@@ -159,6 +159,17 @@ def test_a_taken_port_of_the_broker_is_the_only_complaint(tmp_path: Path) -> Non
     assert "services are off unless --services is given" in done.stderr
 
 
+def test_a_taken_port_of_the_controller_is_not_blamed_on_the_broker(tmp_path: Path) -> None:
+    with socket.create_server(("127.0.0.1", 0)) as taken:
+        address = f"127.0.0.1:{taken.getsockname()[1]}"
+        options = ["--port", "0", "--data", str(tmp_path), "-c", f"controller.quorum.voters=1@{address}"]
+        done = subprocess.run(
+            [*ottla_command(), "start", *options], capture_output=True, text=True, timeout=30, check=False
+        )
+    assert done.returncode == 1
+    assert f"error: cannot listen on CONTROLLER://{address}: " in done.stderr
+
+
 def test_a_service_alone_names_the_port_that_is_taken() -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])

@@ -32,7 +32,11 @@ UNLIMITED = 2**31 - 1
 
 
 class AddressError(OSError):
-    """A node cannot bind a configured address."""
+    """A node cannot listen on a configured address."""
+
+
+class ControllerAddressError(AddressError):
+    """The address is that of the metadata quorum."""
 
 
 class Listeners:
@@ -102,8 +106,12 @@ class Listeners:
             listener.bind(listener_config.host, listener_config.port)
         except OSError as error:
             self.close()
-            raise AddressError(error.errno, f"{listener_config}: {error.strerror or error}") from error
+            raise self._address_error(listener_config, error) from error
         return listener
+
+    def _address_error(self, listener: ListenerConfig, error: OSError) -> AddressError:
+        kind = ControllerAddressError if listener in self._config.controller_listeners else AddressError
+        return kind(error.errno, f"{listener}: {error.strerror or error}")
 
     def _is_for_brokers(self, listener: ListenerConfig) -> bool:
         config = self._config
@@ -160,7 +168,10 @@ class Listeners:
                 routes=routes, listener_name=listener_config.name, clock=clock, fail=self._supervisor.fail
             )
             self._switches[listener_config.name].target = dispatch.serve
-            listener.start()
+            try:
+                listener.start()
+            except OSError as error:  # Several processes can bind an address as long as none of them listens.
+                raise self._address_error(listener_config, error) from error
 
     def intercept(self, interceptor: Callable[[Serve, Connection, memoryview, Identity], Answer]) -> None:
         """Pass all further requests through ``interceptor``, which gets the function that serves them."""

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from ottla.broker.cluster.departure import Decommissioned
 from ottla.broker.metrics.endpoint import MetricsAddressError
-from ottla.broker.server.listeners import AddressError
+from ottla.broker.server.listeners import AddressError, ControllerAddressError
 from ottla.cli.launch.start_settings import DEFAULT_PORT
 from ottla.cli.output.printing import say
 from ottla.runtime.supervisor import Supervisor
@@ -118,9 +118,12 @@ def stop_with_stdin(*events: asyncio.Event) -> None:
 
 
 def _explain_address(config: "BrokerConfig", error: OSError) -> int:
-    if not config.is_broker:
+    if isinstance(error, ControllerAddressError):
         say(f"error: cannot listen on {error.strerror}")
-        say("fix: set `listeners` to a free local address that matches controller.quorum.voters.")
+        say(
+            "fix: give the controller a free local address, in `listeners` and wherever controller.quorum.voters or "
+            "controller.quorum.bootstrap.servers names it."
+        )
         return 1
     listeners = ", ".join(f"{listener.host or '*'}:{listener.port}" for listener in config.broker_listeners)
     if error.errno == errno.EADDRINUSE:

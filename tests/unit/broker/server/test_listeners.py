@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import asyncio
+import errno
 import inspect
 import select
 import socket
@@ -15,7 +16,7 @@ from harness.listening import frame
 from harness.nodes import config_of
 from ottla.broker.controller_node import ControllerNode
 from ottla.broker.node import Node
-from ottla.broker.server.listeners import Listeners
+from ottla.broker.server.listeners import AddressError, Listeners
 from ottla.config.broker import BrokerConfig
 from ottla.runtime.clock import SystemClock
 from ottla.runtime.supervisor import Supervisor
@@ -95,3 +96,14 @@ async def test_a_request_that_arrives_as_the_start_fails_is_awaited(tmp_path: Pa
     with socket.socket() as client, pytest.raises(OSError, match="no room"):
         await node.start()
     assert [inspect.getcoroutinestate(answer) for answer in answers] == [inspect.CORO_CLOSED]
+
+
+async def test_a_port_that_is_taken_during_the_start_is_named() -> None:
+    """Two brokers that start at the same moment can both bind a port, but only one can listen."""
+    listeners = Listeners(BrokerConfig.parse(TWO), Supervisor())
+    listeners.bind()
+    port = listeners.by_name()["BROKERS"].port
+    with socket.create_server(("127.0.0.1", port)), pytest.raises(AddressError, match="BROKERS://") as refused:
+        listeners.open({}, SystemClock())
+    await listeners.abandon()
+    assert refused.value.errno == errno.EADDRINUSE
