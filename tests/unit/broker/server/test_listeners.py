@@ -7,6 +7,7 @@ import errno
 import inspect
 import select
 import socket
+import sys
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -98,6 +99,7 @@ async def test_a_request_that_arrives_as_the_start_fails_is_awaited(tmp_path: Pa
     assert [inspect.getcoroutinestate(answer) for answer in answers] == [inspect.CORO_CLOSED]
 
 
+@pytest.mark.skipif(sys.platform != "linux", reason="other systems refuse the second bind")
 async def test_a_port_that_is_taken_during_the_start_is_named() -> None:
     """Two brokers that start at the same moment can both bind a port, but only one can listen."""
     listeners = Listeners(BrokerConfig.parse(TWO), Supervisor())
